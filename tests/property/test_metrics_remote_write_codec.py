@@ -4,6 +4,7 @@ import contextlib
 import math
 import os
 import random
+import re
 import struct
 from dataclasses import replace
 from itertools import accumulate
@@ -157,7 +158,7 @@ def expected(body, is_second):
     request = (V2["Request"] if is_second else V1["WriteRequest"]).FromString(body)
     symbols = list(request.symbols) if is_second else None
     samples, lone = [], {}
-    for series in () if symbols and symbols[0] else request.timeseries:
+    for series in request.timeseries:
         pairs = expected_pairs(series, symbols)
         if not pairs or "" in pairs or not pairs.get("__name__"):
             continue
@@ -195,7 +196,7 @@ def outcome(read, body, is_second):
     try:
         samples, lone = read(body, is_second)
     except DecodeError as error:
-        return "group" if "groups" in str(error) else "malformed"
+        return "stricter" if re.search("groups|wireType|another version", str(error)) else "malformed"
     return exactly(samples), repr(lone)
 
 
@@ -211,7 +212,7 @@ def test_valid_and_mutated_requests_decode_as_with_protobuf(seeds, is_second):
             except AmbiguousError:
                 continue
             found = outcome(decoded, body, is_second)
-            assert found == wanted or (found == "group" and body != valid), (seed, body.hex())
+            assert found == wanted or (found == "stricter" and body != valid), (seed, body.hex())
 
 
 @seeded

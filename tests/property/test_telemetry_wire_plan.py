@@ -29,6 +29,7 @@ from sextant.telemetry.wireplan.steps import run_steps
 from sextant.telemetry.wireplan.views import PayloadView
 from sextant.testing.telemetry import Sink, counted, settings_for
 from sextant.testing.telemetry_data import SinkOutlets, configured, items, payload, processor
+from sextant.wire._otlp_compat.conform import conformed
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import INTEGERS, KEYS, Requests, canonical, damaged, random_processor
 
@@ -217,11 +218,12 @@ def test_the_checker_accepts_only_what_protobuf_accepts_and_counts_alike(signal)
         whole = random_request(rng, signal)
         canonical_form = kind.FromString(whole)
         canonical_form.DiscardUnknownFields()
-        usual = canonical_form.SerializeToString()
+        usual = conformed(kind.DESCRIPTOR, canonical_form.SerializeToString())
         assert checker.count(usual) >= 0, seed
         for data in [whole, usual, usual[:-1], *(damaged(rng, usual[: rng.choice([40, None])]) for _ in range(10))]:
             if (count := checker.count(data)) >= 0:
                 assert count == count_decoded(signal, kind.FromString(data)), seed
+                assert conformed(kind.DESCRIPTOR, data) is data, seed
                 verdicts += 1
     assert verdicts > scaled(20)
 

@@ -1,6 +1,6 @@
 """An in-memory sample storage, for tests and temporary data."""
 
-import math
+import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -106,8 +106,8 @@ def _append(series: _Series, sample: Sample) -> Refusal | None:
 
 
 def _is_same(old: float | Histogram, new: float | Histogram) -> bool:
-    if isinstance(old, float) and isinstance(new, float) and math.isnan(old) and math.isnan(new):
-        return True
+    if isinstance(old, float) and isinstance(new, float):
+        return struct.pack("d", old) == struct.pack("d", new)
     return old == new
 
 

@@ -54,6 +54,8 @@ class DecodedRequest:
     problems: list[str] = field(default_factory=list)
     keyed: KeyedSamples | None = None
     """Samples as columns, which is much the faster form. They come before ``samples``."""
+    dropped: set[str] = field(default_factory=set)
+    """Sentences on what was accepted but not kept. ``WriteReceiver.store`` adds its own."""
 
 
 class WriteReceiver:
@@ -92,16 +94,16 @@ class WriteReceiver:
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
         except (BodyError, DecodeError, UnicodeDecodeError) as error:
             return _refusal(400, str(error))
-        return self._store(received, tells_counts=is_second)
+        return self._store(received, set(), tells_counts=is_second)
 
     def store(self, received: DecodedRequest, *, tells_counts: bool) -> Response:
         """Store the samples of a decoded remote-write request, and build the HTTP response.
 
         ``tells_counts`` adds the remote write 2.0 headers that count the written data.
         """
-        return self._store(_as_columns(received), tells_counts=tells_counts)
+        return self._store(_as_columns(received), received.dropped, tells_counts=tells_counts)
 
-    def _store(self, received: ReceivedBatch, *, tells_counts: bool) -> Response:
+    def _store(self, received: ReceivedBatch, dropped: set[str], *, tells_counts: bool) -> Response:
         received = _without_future(received, int(self._clock.now() * 1000) + AHEAD_MILLISECONDS)
         samples = self._with_waiting(received.samples, received.lone_exemplars)
         try:
@@ -113,9 +115,13 @@ class WriteReceiver:
             self._storage.set_metadata(family, metadata)
         refused = {place: str(reason) for place, reason in outcome.refusals.items() if reason is not Refusal.SUPERSEDED}
         faults = list(refused.items())
+        if superseded := len(outcome.refusals) - len(refused):  # as in Prometheus, these do not fail the request
+            dropped.add(
+                f"samples that are not newer than another of their series in this request: {superseded} dropped"
+            )
         headers = []
         if tells_counts:
-            headers = _written(received, outcome, list(refused))
+            headers = _written(received, outcome, list(outcome.refusals))
         *_, problems, count = received.with_faults(faults)
         if not count:
             return Response(204, headers)

@@ -1,6 +1,7 @@
 """The write path: samples go to the WAL and then to the head, on the event loop's thread."""
 
 import errno
+import struct
 from collections.abc import Callable, Mapping, Sequence
 from itertools import repeat
 from pathlib import Path
@@ -302,7 +303,7 @@ class Writer:
 
     def _is_repeated(self, ref: int, value: float, last_value: float, histogram: bytes | None) -> bool:
         if histogram is None:
-            return value == last_value or (value != value and last_value != last_value)  # noqa: PLR0124 - NaN
+            return struct.pack("d", value) == struct.pack("d", last_value)  # -0 is not 0, nor a stale marker NaN
         return self.head.last_histograms.is_last(ref, histogram)
 
     def _min_valid_time(self) -> int:

@@ -17,7 +17,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from sextant.prometheus._columns.errors import BucketLimitError, HistogramError
 from sextant.prometheus._columns.write_fields import SPAN_LENGTH, SPAN_OFFSET
-from sextant.wire._protobuf.reader import MAX_I64, checked_field, read_i64, unsigned_float, unzigzag
+from sextant.wire._protobuf.reader import MAX_I64, checked_field, read_i64, refuse_known, unsigned_float, unzigzag
 
 _CUSTOM_BUCKETS: Final = -53
 _COARSEST: Final = -4
@@ -72,6 +72,8 @@ class Buckets:
                 offset, at = read_i64(data, start, at)
             elif tag == SPAN_LENGTH:
                 length, at = read_i64(data, start, at)
+            else:
+                refuse_known(tag, 2)
         self.add_span(unzigzag(offset & _LOW_32_BITS), length & _LOW_32_BITS)
 
     def read_deltas(self, data: bytes, at: i64, end: i64) -> None:

@@ -6,6 +6,7 @@ The module is meant to be compiled by mypyc, and also runs as it is.
 
 from typing import Final, final
 
+from google.protobuf.message import DecodeError
 from librt.strings import BytesWriter, read_f64_le, read_i64_le, write_i64_le
 from mypy_extensions import i64
 
@@ -14,7 +15,15 @@ from sextant.prometheus._columns.errors import HistogramError
 from sextant.prometheus._columns.histogram_builder import HistogramBuilder
 from sextant.prometheus._columns.packed import pack_exemplar
 from sextant.prometheus._columns.write_labels import BAD_REFERENCE, REPEATED_NAME, LabelReader, utf8
-from sextant.wire._protobuf.reader import VARINT, checked_field, read_i64, unsigned_float, unzigzag
+from sextant.wire._protobuf.reader import (
+    DELIMITED,
+    VARINT,
+    checked_field,
+    read_i64,
+    refuse_known,
+    unsigned_float,
+    unzigzag,
+)
 
 MAX_BUCKETS: Final = 100_000
 """The limit for each side of a histogram."""
@@ -81,10 +90,14 @@ class RequestDecoder:
             elif self._is_second:
                 if tag == fields.V2_TIMESERIES:
                     self._read_series(start, at, fields.V2_HISTOGRAM, fields.V2_EXEMPLAR)
+                elif tag != fields.V2_SYMBOL:
+                    _check_top_field(tag)
             elif tag == fields.V1_TIMESERIES:
                 self._read_series(start, at, fields.V1_HISTOGRAM, fields.V1_EXEMPLAR)
             elif tag == fields.V1_METADATA:
                 self.metadata_messages.append(data[start:at])
+            else:
+                _check_top_field(tag)
         if at == end and self._is_reading_symbols:
             self._is_reading_symbols = False
             at = 0
@@ -117,6 +130,8 @@ class RequestDecoder:
                 histograms_at = at
             elif tag == exemplar_tag and exemplars_at == end:
                 exemplars_at = at
+            elif tag & 7 != DELIMITED and not (self._is_second and tag == fields.V2_LABEL_REF):
+                refuse_known(tag, 4)
             at = field_end
         is_empty = len(self.keys) == first_place and histograms_at == end and exemplars_at == end
         if is_empty and self._is_second and self._is_valid:
@@ -177,6 +192,8 @@ class RequestDecoder:
                 time, at = read_i64(data, start, at)
             elif tag == fields.SAMPLE_START:
                 start_time, at = read_i64(data, start, at)
+            else:
+                refuse_known(tag, 2)
         if self._is_valid:
             self._add_sample(value_bits, time, start_time)
 
@@ -219,6 +236,8 @@ class RequestDecoder:
                 value = read_f64_le(data, start)
             elif tag == fields.EXEMPLAR_TIME:
                 time, at = read_i64(data, start, at)
+            elif tag != fields.LABELS and not (self._is_second and tag == fields.V2_LABEL_REF):
+                refuse_known(tag, 3)
         if not self._is_valid or self.labels.fault == REPEATED_NAME:  # Prometheus only leaves that out of its count
             return
         self.labels.charge(len(self._key))
@@ -229,6 +248,14 @@ class RequestDecoder:
             self.exemplars.append(pack_exemplar(key, value, time))
         else:
             self.lone_exemplars.setdefault(self._key, []).append(pack_exemplar(key, value, time))
+
+
+def _check_top_field(tag: i64) -> None:
+    """Refuse the data of the other protocol version, and a mistyped field. Cortex's field 2, the source, is skipped."""
+    if tag in (fields.V1_TIMESERIES, fields.V2_TIMESERIES):
+        raise DecodeError("the request is of another version of remote write than its content type says")
+    if tag >> 3 != 2 and tag & 7 != DELIMITED:
+        refuse_known(tag, 5)
 
 
 def fill_builder(builder: HistogramBuilder, data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
@@ -281,3 +308,5 @@ def _read_bucket_field(builder: HistogramBuilder, tag: i64, data: bytes, start: 
         side.read_float_counts(data, start, end)
     elif tag in (fields.CUSTOM_VALUES, fields.CUSTOM_VALUE):
         builder.read_bounds(data, start, end)
+    else:
+        refuse_known(tag, 16)

@@ -12,7 +12,7 @@ from mypy_extensions import i64, mypyc_attr
 from sextant.prometheus._columns import write_fields as fields
 from sextant.prometheus._columns.errors import ExpansionError
 from sextant.prometheus._columns.keys import LABEL_NAME, LABEL_VALUE, write_label
-from sextant.wire._protobuf.reader import checked_field, next_field, read_i64, read_text
+from sextant.wire._protobuf.reader import checked_field, next_field, read_i64, read_text, refuse_known
 from sextant.wire._protobuf.writer import field_size
 
 VALID: Final = 0
@@ -100,6 +100,8 @@ class LabelReader:
                     name = utf8(data, start, inner)
                 elif tag == LABEL_VALUE:
                     value = utf8(data, start, inner)
+                else:
+                    refuse_known(tag, 2)
             pairs.append((name, value))
         return pairs
 

@@ -1,7 +1,7 @@
 """Fields of encoded messages, by protobuf's rules: the last scalar counts, and the parts of a message are merged."""
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -53,8 +53,11 @@ def text(data: bytes, wanted: i64) -> str:
     return found
 
 
-def attributes(data: bytes, wanted: i64) -> dict[str, str]:
-    """Return the ``KeyValue`` fields with the tag ``wanted``, with their values as text."""
+def attributes(data: bytes, wanted: i64, merged: Callable[[str, str], str] | None = None) -> dict[str, str]:
+    """Return the ``KeyValue`` fields with the tag ``wanted``, with their values as text.
+
+    ``merged`` combines the values of a repeated key. Without it, the last one counts.
+    """
     found: dict[str, str] = {}
     at: i64 = 0
     end: i64 = len(data)
@@ -63,7 +66,8 @@ def attributes(data: bytes, wanted: i64) -> dict[str, str]:
         if tag != wanted:
             continue
         key, value = _key_value(data, start, at, 0)
-        found[key] = str(value) if isinstance(value, str) or type(value) is int else as_string(value)
+        shown = str(value) if isinstance(value, str) or type(value) is int else as_string(value)
+        found[key] = merged(found[key], shown) if merged is not None and key in found else shown
     return found
 
 

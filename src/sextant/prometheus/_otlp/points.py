@@ -1,5 +1,6 @@
 """Decodes OTLP's four types of data point into one class, and their exemplars."""
 
+from collections.abc import Callable
 from typing import Final, final
 
 from google.protobuf.message import DecodeError
@@ -101,8 +102,8 @@ class Point:
         self.positive = b""
         self.negative = b""
 
-    def attributes(self) -> dict[str, str]:
-        return fields.attributes(self.identity, self.attribute_tag)
+    def attributes(self, merged: Callable[[str, str], str] | None = None) -> dict[str, str]:
+        return fields.attributes(self.identity, self.attribute_tag, merged)
 
     def exemplars(self) -> "list[Exemplar]":
         if not self.exemplar_count:

@@ -136,7 +136,7 @@ class Samples:
         shared = metric.target.labels
         # Shared labels cost time even if they are empty or the point is refused.
         self._spend(_LABEL_BYTES * (len(shared.attributes) + len(shared.defaults) + len(metric.origin.labels)))
-        labels = self._walk.labels(self._rules, point.attributes(), shared, metric.origin.labels)
+        labels = self._walk.labels(self._rules, point.attributes(self._rules.merged), shared, metric.origin.labels)
         labels[NAME] = metric.family.name
         return labels
 
@@ -233,6 +233,8 @@ class Samples:
         described = self._rules.info(target.attributes)
         if described is None:
             return b""
+        all_values = target.merged_attributes(self._rules.merged)
+        described.attributes = {key: all_values.get(key, value) for key, value in described.attributes.items()}
         labels = self._walk.labels(self._rules, {}, described, {NAME: self._info.name})
         return key_of(labels) if labels.get("job") or labels.get("instance") else b""
 

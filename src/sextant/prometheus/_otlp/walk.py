@@ -9,7 +9,7 @@ Only new bytes are decoded and translated. Another encoding of the same stream i
 A full cache is emptied. Entries hold nothing of one request, so the walks of several requests may take turns.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final, final
 
 from librt.strings import BytesWriter
@@ -59,12 +59,17 @@ _NO_METADATA: Final = Metadata()
 class Target:
     """A translated resource. If the rules have refused it, ``problem`` says why."""
 
-    def __init__(self, attributes: dict[str, str], labels: TargetLabels, problem: str) -> None:
+    def __init__(self, resource: bytes, attributes: dict[str, str], labels: TargetLabels, problem: str) -> None:
+        self._resource = resource
         self.attributes = attributes
         self.labels = labels
         self.problem = problem
         self.origins: dict[tuple[bytes, str], Origin] = {}
         self.info_key: bytes | None = None  # of target_info, once it was asked for; empty if there is none
+
+    def merged_attributes(self, merged: Callable[[str, str], str]) -> dict[str, str]:
+        """Return the attributes, with the values of a repeated key combined by ``merged``."""
+        return fields.attributes(self._resource, _RESOURCE_ATTRIBUTES, merged)
 
 
 @final
@@ -147,6 +152,8 @@ class Walk:
                 name = self._label_names[key] = rules.label(key)
                 self.charge(2 * len(key))
             labels[name] = rules.merged(labels[name], attributes[key]) if name in labels else attributes[key]
+        if labels.get(""):
+            raise ValueError("label name is empty")
         for default_name, value in target.defaults.items():
             if not labels.get(default_name):
                 labels[default_name] = value
@@ -176,9 +183,9 @@ class Walk:
         if target is None:
             attributes = fields.attributes(resource, _RESOURCE_ATTRIBUTES)
             try:
-                target = Target(attributes, self._rules.target(attributes), "")
+                target = Target(resource, attributes, self._rules.target(attributes), "")
             except ValueError as error:
-                target = Target(attributes, TargetLabels({}), str(error))
+                target = Target(resource, attributes, TargetLabels({}), str(error))
             self._targets[resource] = target
             self.charge(_DECODED_FACTOR * (len(resource) + ENTRY_BYTES))
         return target

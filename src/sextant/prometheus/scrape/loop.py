@@ -24,7 +24,7 @@ from sextant.prometheus.scrape.metrics import ScrapeMetrics
 from sextant.prometheus.scrape.scraper import Scraper, ScrapeResponse
 from sextant.prometheus.scrape.targets import CONVERT_CLASSIC, KEEP_CLASSIC, NATIVE, Target
 from sextant.prometheus.textparse.classic import Grouping
-from sextant.prometheus.textparse.columns import Columns, LabelLimitError, Reader, SampleLimitError
+from sextant.prometheus.textparse.columns import Columns, ExpositionError, LabelLimitError, Reader, SampleLimitError
 from sextant.prometheus.textparse.formats import media_type_of, reader_for
 
 AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
@@ -191,6 +191,8 @@ class ScrapeLoop:
             self._metrics.too_many_samples += 1
         except (SextantError, OSError, ValueError) as error:
             outcome.error = one_sentence(error)
+            if isinstance(error, ExpositionError):
+                outcome.scraped, outcome.kept = error.scraped, error.kept
             outcome.body_bytes = -1 if isinstance(error, BodyTooLargeError) else 0
             self._metrics.too_large_bodies += isinstance(error, BodyTooLargeError)
             self._metrics.beyond_label_limits += isinstance(error, LabelLimitError)

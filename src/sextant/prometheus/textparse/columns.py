@@ -30,6 +30,11 @@ def max_entries(sample_limit: int) -> int:
 class ExpositionError(SextantError):
     """A scrape response is malformed or exceeds a limit."""
 
+    scraped = 0
+    """The samples before the fault, if the reader counts them."""
+    kept = 0
+    """How many of those remain after relabeling."""
+
 
 class LabelLimitError(ExpositionError):
     """A series has too many labels, or too long ones."""

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Generator
+from contextlib import suppress
 from itertools import compress, repeat
 from operator import is_
 from typing import Final
@@ -100,8 +101,11 @@ class TextReader:
     def _read_content(self, content: bytes) -> Reading:
         samples = Samples()
         follower = LineMatcher(self._lines)
+        reading: Piece | None = None
+        kept = 0
         try:
             for piece in pieces(content):
+                reading, kept = piece, follower.admitted
                 places = self._lines.values_in(piece, follower.line)
                 if places is None:
                     if not follower.read:
@@ -121,6 +125,12 @@ class TextReader:
                     self._evict()
             self._check_limit(self._layout.kept, content)
             return self._layout.columns(samples, self._grouping)
+        except ExpositionError as error:
+            if reading is not None and not isinstance(error, SampleLimitError | _LineBreakError):
+                entries = self._entries_before_fault(reading)
+                error.scraped = samples.count + len(entries)
+                error.kept = kept + sum(entry is not None for entry in entries)
+            raise
         finally:
             if max(len(self._known), len(self._families)) > 2 * (len(self._lines) + follower.read) + 1000:
                 self._forget()
@@ -252,6 +262,20 @@ class TextReader:
             ):
                 return ExpositionError(f"expected value and timestamp, got {shown(rest)} while parsing: {shown(line)}")
         return ExpositionError("expected value after metric")
+
+    def _entries_before_fault(self, piece: Piece) -> list[Entry]:
+        """Return the entries of the samples that precede a piece's first faulty line. They are in the scrape cache."""
+        entries: list[Entry] = []
+        with suppress(ExpositionError):
+            for line in piece.data.tobytes().split(b"\n")[:-1]:
+                head = self._head(line)
+                if head is None:
+                    self._dialect.line_of_metadata(line)
+                elif head in self._known and self._numbers_of(line[len(head) :].partition(b" # ")[0]) is not None:
+                    entries.append(self._known[head])
+                else:
+                    break
+        return entries
 
     def _numbers_of(self, rest: bytes) -> Numbers | None:
         numbers = read_numbers(rest + b"\n", 1)

@@ -15,6 +15,7 @@ from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
+from sextant.wire._otlp_compat.schemas import with_former_fields
 from sextant.wire._otlp_json.tables import ID_FIELDS
 from sextant.wire._otlp_json.transcoder import transcode
 from sextant.wire._otlp_json.writer import json_text
@@ -24,8 +25,10 @@ _ESCAPE: Final = re.compile(r"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f]\w\w))
 _ITEMS: Final = frozenset(("spans", "log_records", "data_points", "samples"))
 
 
-def from_json(signal: Signal, data: bytes) -> bytes:
-    """Convert an OTLP/JSON request to protobuf bytes.
+def from_json(signal: Signal, data: bytes, dropped: set[str] | None = None) -> bytes:
+    """Convert an OTLP/JSON request to protobuf bytes, in which ``validation.received`` converts former fields.
+
+    A sentence is added to ``dropped`` for each kind of value that could not be kept.
 
     Raises:
         MalformedError: it is not valid JSON, or not OTLP for this signal.
@@ -37,9 +40,11 @@ def from_json(signal: Signal, data: bytes) -> bytes:
         checkpoint()
         document = _document(data)
         checkpoint()
+        if document is None:
+            return b""
         if not isinstance(document, dict):
             raise MalformedError("ReadObject: expect { or n")
-        return transcode(MESSAGE_TYPES[signal].DESCRIPTOR, document)
+        return transcode(with_former_fields(MESSAGE_TYPES[signal].DESCRIPTOR), document, dropped)
     except ValueError as error:
         raise MalformedError(f"cannot unmarshal JSON: {error}") from error
 

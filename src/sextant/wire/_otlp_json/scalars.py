@@ -88,12 +88,21 @@ def read_enum(value: object, numbers: dict[str, int], default: int = 0) -> int:
     if not isinstance(value, (int, float, str)):
         raise unexpected(value, "a name or a number")
     try:
-        number = int(value)
+        number = int(value.removesuffix(".0")) if isinstance(value, str) else int(value)
     except ValueError:
-        return default
+        return _by_short_name(str(value), numbers, default)
     except OverflowError:
         raise unexpected(value, "a name or a number") from None
     low_bits = number & 0xFFFF_FFFF  # protobuf looks a number of 64 bits up by these
     if low_bits != number and -(1 << 63) <= number < 1 << 63 and low_bits in numbers.values():
         return low_bits
     return number
+
+
+def _by_short_name(text: str, numbers: dict[str, int], default: int) -> int:
+    """Look up a name in any letter case, with or without its prefix, such as ``warn`` for ``SEVERITY_NUMBER_WARN``."""
+    ending = f"_{text.upper()}"
+    for name, number in numbers.items():
+        if f"_{name}".endswith(ending):
+            return number
+    return default

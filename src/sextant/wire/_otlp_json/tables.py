@@ -49,6 +49,13 @@ _LENGTH_DELIMITED: Final = 2
 
 ID_FIELDS: Final = frozenset(("trace_id", "span_id", "parent_span_id", "profile_id"))
 """The fields of bytes that OTLP writes in hexadecimal digits instead of base64."""
+_ALIASES: Final = {
+    "scope": ("instrumentation_library", "instrumentationLibrary"),
+    "instrumentation_library_spans": ("deprecated_scope_spans", "deprecatedScopeSpans"),
+    "instrumentation_library_metrics": ("deprecated_scope_metrics", "deprecatedScopeMetrics"),
+    "instrumentation_library_logs": ("deprecated_scope_logs", "deprecatedScopeLogs"),
+}
+"""Other names of fields: the former one of a scope, and those that the Collector gives to former fields."""
 
 
 @final
@@ -59,6 +66,7 @@ class MessageTable:
         self.name = name
         self.fields: list[Field] = []
         self.by_name: dict[str, Field] = {}
+        self.by_lower_name: dict[str, Field] = {}
         self.by_tag: list[Field | None] = []
 
 
@@ -113,6 +121,9 @@ def _build(descriptor: Any, begun: dict[object, MessageTable]) -> MessageTable:
         table.fields.append(field)
         table.by_name[member.name] = field
         table.by_name[member.json_name] = field
+        for alias in _ALIASES.get(member.name, ()):
+            table.by_name[alias] = field
+        table.by_lower_name[member.json_name.lower()] = field
         table.by_tag.extend([None] * (field.tag_number - len(table.by_tag)))
         table.by_tag.append(field)
     return table

@@ -23,41 +23,49 @@ from sextant.wire.proto.codec import encode_varint
 
 MAX_DEPTH: Final = 100
 """The deepest nesting of messages, as in protobuf's decoders."""
+_SHOWN_LENGTH: Final = 64
 _BYTES_PER_CHECKPOINT: Final = 1024
 _LOGGER: Final = logging.getLogger("sextant.wire.otlp_json")
 _WARNED_OF: Final[set[str]] = set()
 
 
-def transcode(descriptor: Any, document: dict[str, Any]) -> bytes:
+def transcode(descriptor: Any, document: dict[str, Any], dropped: set[str] | None = None) -> bytes:
     """Encode a document as the message type ``descriptor``. Other time slices and threads run within long arrays.
+
+    A sentence is added to ``dropped`` for each kind of value that was accepted but could not be kept.
 
     Raises:
         ValueError: the document is no such message. The text starts with the fields that lead to the fault.
 
     """
-    return _encode_message(tables.table_of(descriptor), document, 1)
+    table = tables.table_of(descriptor)
+    dropped = set() if dropped is None else dropped
+    for name, value in document.items():
+        if value and name.startswith("resource") and name not in table.by_name:
+            dropped.add(f"{name[:_SHOWN_LENGTH]} is dropped: this path takes {table.fields[0].name}")
+    return _encode_message(table, document, 1, dropped)
 
 
-def _encode_message(table: MessageTable, document: object, depth: i64) -> bytes:
+def _encode_message(table: MessageTable, document: object, depth: i64, dropped: set[str]) -> bytes:
     if depth > MAX_DEPTH:
         raise ValueError(f"max recursion depth of {MAX_DEPTH} exceeded")
     if not isinstance(document, dict):
-        return _encode_message(table, _as_object(table, document), depth)
+        return _encode_message(table, _as_object(table, document, dropped), depth, dropped)
     values: list[object] = [None] * len(table.fields)
-    present = _note_values(table, document, values)
+    present = _note_values(table, document, values, dropped)
     out = BytesWriter()
     index: i64 = 0
     try:
         while present >> index:
             if present >> index & 1:
-                _write_field(out, table.fields[index], values[index], depth)
+                _write_field(out, table.fields[index], values[index], depth, dropped)
             index += 1
     except ValueError as error:
         raise ValueError(f"{table.fields[index].name}: {error}") from None
     return out.getvalue()
 
 
-def _as_object(table: MessageTable, value: object) -> dict[str, object]:
+def _as_object(table: MessageTable, value: object, dropped: set[str]) -> dict[str, object]:
     """Return the object that null, a string or an array of strings stands for, as in ``"body": "text"``."""
     if value is None or value == []:  # PHP and Lua write an empty object as []
         return {}
@@ -68,18 +76,22 @@ def _as_object(table: MessageTable, value: object) -> dict[str, object]:
         return {"arrayValue" if is_strings else "stringValue": value}
     if table.name == "ArrayValue" and is_strings:
         return {"values": value}
+    dropped.add(f"text in place of a {table.name} object is dropped")
     if table.name not in _WARNED_OF:
         _WARNED_OF.add(table.name)
         _LOGGER.warning("OTLP/JSON has text in place of a %s object. All such text is dropped", table.name)
     return {}
 
 
-def _note_values(table: MessageTable, document: dict[str, object], values: list[object]) -> i64:
+def _note_values(table: MessageTable, document: dict[str, object], values: list[object], dropped: set[str]) -> i64:
     """Put each value at its field's index in ``values``, and return the set of the fields that are present."""
     present: i64 = 0
     for name, value in document.items():
         field = table.by_name.get(name)
         if field is None:
+            meant = table.by_lower_name.get(name.lower())
+            if meant is not None:
+                dropped.add(f"{meant.name} in other letter case is dropped")
             continue
         bit: i64 = 1 << field.index
         if value is None:
@@ -100,39 +112,41 @@ def _merged(field: Field, first: object, second: object) -> object:
     return second
 
 
-def _write_field(out: BytesWriter, field: Field, value: object, depth: i64) -> None:
+def _write_field(out: BytesWriter, field: Field, value: object, depth: i64, dropped: set[str]) -> None:
     if not field.is_repeated:
         start: i64 = len(out)
         out.write(field.tag)
-        is_default = _write_value(out, field, value, depth)
+        is_default = _write_value(out, field, value, depth, dropped)
         if is_default and not field.has_presence:
             out.truncate(start)
     elif not isinstance(value, list):
         raise scalars.unexpected(value, "an array")
     elif field.kind <= tables.BYTES:
-        _write_items(out, field, field.tag, value, depth)
+        _write_items(out, field, field.tag, value, depth, dropped)
     elif value:
         packed = BytesWriter()
-        _write_items(packed, field, b"", value, depth)
+        _write_items(packed, field, b"", value, depth, dropped)
         out.write(field.tag)
         _write_delimited(out, packed.getvalue())
 
 
-def _write_items(out: BytesWriter, field: Field, tag: bytes, items: list[object], depth: i64) -> None:
+def _write_items(
+    out: BytesWriter, field: Field, tag: bytes, items: list[object], depth: i64, dropped: set[str]
+) -> None:
     last_checkpoint: i64 = len(out)
     for item in items:
         out.write(tag)
-        _write_value(out, field, item, depth)
+        _write_value(out, field, item, depth, dropped)
         if len(out) - last_checkpoint >= _BYTES_PER_CHECKPOINT:
             checkpoint()
             last_checkpoint = len(out)
 
 
-def _write_value(out: BytesWriter, field: Field, value: object, depth: i64) -> bool:
+def _write_value(out: BytesWriter, field: Field, value: object, depth: i64, dropped: set[str]) -> bool:
     """Append a value without a tag, and return whether it is its type's default."""
     kind = field.kind
     if kind == tables.MESSAGE:
-        data = _encode_message(field.message, value, depth + 1)
+        data = _encode_message(field.message, value, depth + 1, dropped)
     elif kind == tables.STRING:
         data = scalars.read_string(value)
     elif kind == tables.ID:
@@ -140,12 +154,12 @@ def _write_value(out: BytesWriter, field: Field, value: object, depth: i64) -> b
     elif kind == tables.BYTES:
         data = scalars.read_bytes(value)
     else:
-        return _write_number(out, field, value)
+        return _write_number(out, field, value, dropped)
     _write_delimited(out, data)
     return len(data) == 0
 
 
-def _write_number(out: BytesWriter, field: Field, value: object) -> bool:
+def _write_number(out: BytesWriter, field: Field, value: object, dropped: set[str]) -> bool:
     """Do the work of ``_write_value`` for the kinds that have no length."""
     kind = field.kind
     if kind == tables.DOUBLE:
@@ -157,6 +171,8 @@ def _write_number(out: BytesWriter, field: Field, value: object) -> bool:
         out.append(int(is_true))
         return not is_true
     number = scalars.read_enum(value, field.enum) if kind == tables.ENUM else scalars.read_integer(value)
+    if kind == tables.ENUM and number == 0 and value and scalars.read_enum(value, field.enum, default=1):
+        dropped.add(f"an unknown name as {field.name} is dropped")
     if not field.minimum <= number <= field.maximum:
         raise scalars.unexpected(value, f"an integer from {field.minimum} to {field.maximum}")
     if kind == tables.FIXED64:

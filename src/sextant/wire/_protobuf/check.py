@@ -1,7 +1,7 @@
 """Validates OTLP requests in their usual encoding and counts their items, without building messages.
 
-The check only ever accepts what the protobuf library accepts. For anything else, be it malformed or merely unusual, it
-gives no verdict. It pays only where mypyc has compiled it.
+The check only ever accepts what the protobuf library accepts and ``_otlp_compat`` leaves unchanged. For anything else,
+be it malformed or merely unusual, it gives no verdict. It pays only where mypyc has compiled it.
 """
 
 from typing import Any, Final, final
@@ -30,6 +30,7 @@ _NO_VERDICT: Final = -1
 _MAX_DEPTH: Final = 60
 _LOW_BITS: Final = 0x0101_0101_0101_0101
 _WIRE_TYPES: Final = {_VARINT: 0, _FIXED64: 1, _FIXED32: 5}
+_IDS: Final = {"trace_id": _TRACE_ID, "span_id": _SPAN_ID, "parent_span_id": _SPAN_ID}
 _ITEMS: Final = ("Span", "LogRecord", "DataPoint")
 
 
@@ -40,8 +41,7 @@ def _kind_of(field: Any) -> int:
     if field.type == field.TYPE_STRING:
         return _STRING
     if field.type == field.TYPE_BYTES:
-        is_id = field.containing_type.name in _ITEMS and field.name in ("trace_id", "span_id")
-        return (_TRACE_ID if field.name == "trace_id" else _SPAN_ID) if is_id else _BYTES
+        return _IDS.get(field.name, _BYTES)
     if field.type in (field.TYPE_FIXED32, field.TYPE_SFIXED32, field.TYPE_FLOAT):
         return _UNKNOWN if is_repeated else _FIXED32
     return _PACKED_VARINTS if is_repeated else _VARINT
@@ -145,11 +145,11 @@ def _is_text(data: bytes, start: i64, end: i64) -> bool:
 
 
 def _is_sound(kind: i64, data: bytes, at: i64, length: i64) -> bool:
-    """Whether the content of a field of bytes, an ID or a packed field is valid."""
+    """Whether the content of a field of bytes, an ID or a packed field is valid. An ID of zeros is not."""
     if kind == _TRACE_ID:
-        return length in (0, 16)
+        return length == 0 or (length == 16 and (read_i64_le(data, at + 8) != 0 or read_i64_le(data, at) != 0))
     if kind == _SPAN_ID:
-        return length in (0, 8)
+        return length == 0 or (length == 8 and read_i64_le(data, at) != 0)
     if kind == _PACKED_VARINTS:
         end = at + length
         while at < end:

@@ -6,6 +6,7 @@ from typing import Any, Final
 from sextant.foundation._timeslices import checkpoint
 from sextant.wire.proto.codec import ProtoError, decode_varint
 
+TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
 _ALWAYS_ALLOWED: Final = 256 << 20
 _ALLOWED_FACTOR: Final = 16
 _LARGEST_MESSAGE: Final = 200

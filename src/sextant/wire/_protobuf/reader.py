@@ -175,6 +175,15 @@ def checked_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
     return tag, start, at
 
 
+def refuse_known(tag: i64, last_known: i64) -> None:
+    """Refuse a field that its reader has not recognized although its number is at most ``last_known``.
+
+    Such a field has a wrong wire type. Skipping it as an unknown field would silently lose its value.
+    """
+    if tag >> 3 <= last_known:
+        raise DecodeError(f"proto: wrong wireType = {tag & 7} for field {tag >> 3}")
+
+
 def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i64, i64]:
     """Return the bytes that hold a singular message field, and its start and end in them. A missing one is empty.
 

@@ -48,10 +48,6 @@ def decode_request(body: bytes, *, is_second: bool, needs_names: bool = True) ->
     decoder = RequestDecoder(body, is_second=is_second, needs_names=needs_names)
     while decoder.step():
         pass
-    if any(decoder.labels.symbols[:1]):
-        return ReceivedBatch(
-            KeyedSamples.of([]), np.zeros(0, np.bool_), {}, ["the first symbol is not the empty string"], 1
-        )
     samples = KeyedSamples(
         decoder.keys,
         np.frombuffer(decoder.times.getvalue(), "<i8"),
@@ -79,8 +75,9 @@ def _metadata(decoder: RequestDecoder) -> dict[str, Metadata]:
     messages = map(V1["Metadata"].FromString, decoder.metadata_messages)
     metadata = {item.metric_family_name: Metadata(_type(item.type), item.help, item.unit) for item in messages}
     symbols = decoder.labels.symbols
+    texts = [b"", *symbols[1:]]  # the reference 0 means none, even if the sender has not left that symbol empty
     for name_ref, (number, help_ref, unit_ref) in decoder.metadata_refs.items():
-        kind, help_text, unit = _type(number), symbols[help_ref], symbols[unit_ref]
+        kind, help_text, unit = _type(number), texts[help_ref], texts[unit_ref]
         decoder.labels.charge(len(help_text) + len(unit))
         if kind != "unknown" or help_text or unit:
             metadata[_family(symbols[name_ref].decode(), kind)] = Metadata(kind, help_text.decode(), unit.decode())

@@ -22,9 +22,12 @@ from sextant.prometheus._otlp.samples import ITEM_BYTES
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
 from sextant.prometheus.httpclient.errors import RequestError
+from sextant.wire._otlp_compat.conform import conformed, with_valid_text
+from sextant.wire._otlp_compat.replies import partial_success
+from sextant.wire._otlp_compat.schemas import with_former_fields
 from sextant.wire._otlp_json.transcoder import transcode
 from sextant.wire._protobuf.check import Checker
-from sextant.wire._protobuf.decode_limits import exceeds_decode_limit
+from sextant.wire._protobuf.decode_limits import TOO_MANY_MESSAGES, exceeds_decode_limit
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
 PROTOBUF: Final = "application/x-protobuf"
@@ -68,6 +71,8 @@ class OtlpReceiver:
         reply = self._writing.store(received, tells_counts=False)
         if reply.status != 204:
             return reply
+        if received.dropped:
+            return Response(200, [("content-type", kind)], partial_success(received.dropped, is_json=kind == JSON))
         return Response(200, [("content-type", kind)], b"{}" if kind == JSON else b"")
 
     def _current_translator(self) -> Translator:
@@ -79,19 +84,24 @@ class OtlpReceiver:
 
 
 def _read(body: bytes, kind: str, translator: Translator) -> DecodedRequest:
-    batch, problems = translator.columns(_transcoded(body) if kind == JSON else _checked(body))
-    return DecodedRequest(keyed=batch, problems=problems)
+    dropped: set[str] = set()
+    batch, problems = translator.columns(_transcoded(body, dropped) if kind == JSON else _checked(body))
+    return DecodedRequest(keyed=batch, problems=problems, dropped=dropped)
 
 
 def _checked(body: bytes) -> bytes:
-    """Validate a whole request, including the fields that the translation does not read."""
+    """Validate a whole request, including the fields that the translation does not read, and convert former fields."""
     points = _CHECKER.count(body)
     if points * ITEM_BYTES > LARGEST_TRANSLATION:
         raise TranslationLimitError(LARGEST_TRANSLATION)
     if points < 0:  # malformed or merely unusual
         if exceeds_decode_limit(ExportMetricsServiceRequest.DESCRIPTOR, body):
-            raise ValueError("the request has too many messages for its size: send it in parts")
-        ExportMetricsServiceRequest.FromString(body)
+            raise ValueError(TOO_MANY_MESSAGES)
+        body = conformed(ExportMetricsServiceRequest.DESCRIPTOR, body)
+        try:
+            ExportMetricsServiceRequest.FromString(body)
+        except DecodeError:
+            return with_valid_text(ExportMetricsServiceRequest.DESCRIPTOR, body)
     return body
 
 
@@ -102,14 +112,19 @@ def from_json(body: bytes) -> Any:
         ValueError: the request is invalid.
 
     """
-    return ExportMetricsServiceRequest.FromString(_transcoded(body))
+    return ExportMetricsServiceRequest.FromString(transcode(ExportMetricsServiceRequest.DESCRIPTOR, _request(body)))
 
 
-def _transcoded(body: bytes) -> bytes:
+def _transcoded(body: bytes, dropped: set[str]) -> bytes:
+    descriptor = ExportMetricsServiceRequest.DESCRIPTOR
+    return conformed(descriptor, transcode(with_former_fields(descriptor), _request(body), dropped))
+
+
+def _request(body: bytes) -> dict[str, Any]:
     document = _document(body)
-    if not isinstance(document, dict):
+    if not isinstance(document, dict | None):
         raise ValueError("the request is not a JSON object")  # noqa: TRY004 - the input is at fault
-    return transcode(ExportMetricsServiceRequest.DESCRIPTOR, document)
+    return document or {}
 
 
 def _document(body: bytes) -> Any:

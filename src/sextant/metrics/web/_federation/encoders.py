@@ -143,7 +143,8 @@ class Encoder:
     def _name(self, name: str) -> bytes:
         shown = self._names.get(name)
         if shown is None:
-            text = self._utf8_name(name) if self._takes_all else re.sub(r"[^a-zA-Z0-9_:]|^(?=\d)", "_", name)
+            given = name or "_"  # earlier releases stored labels without a name, which no format can show
+            text = self._utf8_name(given) if self._takes_all else re.sub(r"[^a-zA-Z0-9_:]|^(?=\d)", "_", given)
             shown = text.encode()
             self._names[name] = shown
         return shown

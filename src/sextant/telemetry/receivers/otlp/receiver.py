@@ -21,6 +21,7 @@ from sextant.telemetry.pdata.payload import Client, Payload
 from sextant.telemetry.pdata.validation import MalformedError, received
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.otlp.config import HTTPProtocol, OTLPConfig
+from sextant.wire._otlp_compat.replies import partial_success
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import Services
@@ -147,17 +148,22 @@ class OTLPReceiver(Sliced):
         if kind not in (PROTOBUF, JSON):
             text = f"415 unsupported media type, supported: [{JSON}, {PROTOBUF}]".encode()
             return Response(415, [("content-type", "text/plain")], text)
+        dropped: set[str] = set()
         try:
-            body = await self._from_json(signal, incoming.body) if kind == JSON else incoming.body
+            body = await self._from_json(signal, incoming.body, dropped) if kind == JSON else incoming.body
             await self._take(signal, "http", body, incoming.client)
         except MalformedError as error:
             return refuse(request, 400, str(error))
         except GrpcError as error:
             return _refusal(request, http_code(error.code), error.code, error.message, error.details)
+        if dropped:
+            return Response(200, [("content-type", kind)], partial_success(dropped, is_json=True))
         return Response(200, [("content-type", kind)], _ACCEPTED_JSON if kind == JSON else ACCEPTED)
 
-    async def _from_json(self, signal: Signal, body: bytes) -> bytes:
-        return await self._run_stateless(partial(from_json, signal, body), is_long=len(body) > _JSON_BYTES_AT_ONCE)
+    async def _from_json(self, signal: Signal, body: bytes, dropped: set[str]) -> bytes:
+        return await self._run_stateless(
+            partial(from_json, signal, body, dropped), is_long=len(body) > _JSON_BYTES_AT_ONCE
+        )
 
 
 async def _counted(taking: Awaitable[None], counters: ReceiverCounters, items: int) -> None:

@@ -1,6 +1,7 @@
 """Decodes Zipkin v2 spans from JSON and protobuf."""
 
 import ipaddress
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -136,9 +137,11 @@ def microseconds(value: Any) -> int:
 
 
 def _endpoint(given: Any) -> Endpoint:
-    if not isinstance(given, Mapping):
-        return Endpoint()
+    if not isinstance(given, Mapping):  # a text can only be the service's name
+        return Endpoint(given if isinstance(given, str) else "")
     port = given.get("port")
+    if isinstance(port, float | str) and re.fullmatch(r"\d{1,5}(\.0)?", str(port)):
+        port = int(float(port))
     address = given.get("ipv6") or given.get("ipv4") or ""
     return Endpoint(str(given.get("serviceName") or ""), str(address), port if isinstance(port, int) else 0)
 

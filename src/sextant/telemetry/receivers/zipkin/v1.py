@@ -56,8 +56,8 @@ def _traces(spans: Iterable[Mapping[str, Any]], now: int, *, parses_tags: bool) 
         span = Span(name=str(given.get("name") or ""))
         span.trace_id = hex_id(given.get("traceId"), 16, "traceId")
         span.span_id = hex_id(given.get("id"), 8, "span id")
-        if given.get("parentId"):
-            span.parent_span_id = hex_id(given["parentId"], 8, "parentId")
+        if given.get("parentId") and any(parent := hex_id(given["parentId"], 8, "parentId")):
+            span.parent_span_id = parent
         endpoint = _read_annotations(span, _objects(given.get("annotations")))
         fallback = _read_tags(span, _objects(given.get("binaryAnnotations")), parses_tags=parses_tags)
         if not endpoint.get("serviceName"):
