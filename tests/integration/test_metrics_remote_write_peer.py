@@ -38,7 +38,7 @@ def exemplars(time, *items, refs=(3, 3)):
 
 
 CASES = {
-    "order": [floats(1, 3, 2), floats(3), floats(0, 4), floats(5, DAY)],
+    "order": [floats(1, 3), floats(3), floats(0, 4), floats(5, DAY)],
     "empty": [{}],
     "labels": [floats(0) | {"labels_refs": refs} for refs in ([3, 3, 1, 2, 4, 0], [1], [1, 9], [3, 3], [1, 2, 1, 2])],
     "metadata": [floats(0) | {"metadata": {"help_ref": 9}}],
@@ -83,3 +83,11 @@ def test_replies_and_stored_data_are_equal(name, servers):
     assert ours.api("query", form)["data"] == theirs.api("query", form)["data"]
     form = {"query": name}
     assert ours.api("query_exemplars", form)["data"] == theirs.api("query_exemplars", form)["data"]
+
+
+def test_a_sample_out_of_order_within_a_request_is_not_counted_as_written(servers):
+    """Both drop it without an error, but Prometheus counts it."""
+    replies = [write(program, "within", floats(1, 3, 2)) for program in servers]
+    assert replies == [(204, ["2", "0", "0"]), (204, ["3", "0", "0"])]
+    ours, theirs = (program.api("query", {"query": "within[1m]", "time": NOW // 1000 + 1}) for program in servers)
+    assert ours["data"] == theirs["data"]

@@ -3,7 +3,6 @@
 import asyncio
 import http.client
 import json
-import subprocess
 from collections import Counter
 from contextlib import closing
 from pathlib import Path
@@ -18,6 +17,7 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.testing.ports import free_port
 from tests.support import collectors, metrics_servers
+from tests.support.clusters import until
 from tests.support.peers import peer
 from tests.support.sequences.comparison import accepted_in
 from tests.support.sloppy_telemetry import documents
@@ -41,7 +41,7 @@ _OTLP_SETTINGS = {
     },
 }
 _STEP_MILLISECONDS = 10
-_FEDERATION = Sloppy("", {"Accept": "text/plain; escaping=allow-utf-8"}, b"", "?match[]=%7B__name__=~%22.%2B%22%7D")
+_ALL_SERIES = '{__name__=~".+"}'
 
 
 class Findings:
@@ -83,9 +83,9 @@ def _first_difference(ours, theirs, path=""):
     return f"{path}: {json.dumps(ours):.200} <> {json.dumps(theirs):.200}"
 
 
-def _post(address, path, request, method="POST"):
+def _post(address, path, request):
     with closing(http.client.HTTPConnection(address, timeout=120)) as connection:
-        connection.request(method, path + request.query, request.body, request.headers)
+        connection.request("POST", path + request.query, request.body, request.headers)
         reply = connection.getresponse()
         return reply.status, reply.read()
 
@@ -151,7 +151,7 @@ def _without_empty(value):
 
 
 def compare_metrics_servers(directory, seed, count):
-    """Compare what both servers answer and store. In the end, promtool must parse Sextant's ``/federate``."""
+    """Compare what both servers answer and store. In the end, Prometheus must be able to scrape Sextant's ``/federate``."""
     findings, rng = Findings(), Random(seed)
     for name, settings in _OTLP_SETTINGS.items():
         config = {"otlp": settings}
@@ -162,11 +162,22 @@ def compare_metrics_servers(directory, seed, count):
             metrics_servers.server([str(peer("prometheus"))], directory / name, config, *_PROMETHEUS_FLAGS) as theirs,
         ):
             _play_on_metrics_servers(findings, name, (ours, theirs), rng, count // len(_OTLP_SETTINGS))
-            _, page = _post(ours.address, "/federate", _FEDERATION, "GET")
-        check = subprocess.run([peer("promtool"), "check", "metrics"], input=page, capture_output=True, check=False)
-        if b"error while linting" in check.stderr or not page:
-            findings.record(f"{name} /federate => unreadable: {check.stderr[:200]!r}")
+            if error := _federation_error(ours, directory / f"reader-{name}"):
+                findings.record(f"{name} /federate => unreadable: {error}")
     return findings
+
+
+def _federation_error(ours, data):
+    """Return why a Prometheus cannot scrape all of Sextant's series, or "" if it can."""
+    settings = {"params": {"match[]": [_ALL_SERIES]}, "scrape_interval": "1s", "honor_timestamps": False}
+    config = {"scrape_configs": [metrics_servers.job("ours", ours.address, "/federate", **settings)]}
+    with metrics_servers.server([str(peer("prometheus"))], data, config) as reader:
+
+        def errors():
+            scraped = [one for one in _data(reader, "targets")["activeTargets"] if one["health"] != "unknown"]
+            return [one["lastError"] for one in scraped if "deadline" not in one["lastError"]]
+
+        return until(errors, 120)[0]
 
 
 def _play_on_metrics_servers(findings, name, programs, rng, count):
@@ -197,10 +208,15 @@ def _metrics_request(rng, time):
 def _stored(program, time):
     """Return the samples and exemplars around ``time``, by series."""
     start, end = (time - 4) / 1000, (time + 4) / 1000
-    selector = '{__name__=~".+"}'
     stored = {}
-    for series in program.api("query", {"query": f"{selector}[8ms]", "time": end})["data"]["result"]:
+    for series in _data(program, "query", query=f"{_ALL_SERIES}[8ms]", time=end)["result"]:
         stored[json.dumps(series["metric"], sort_keys=True)] = series.get("values") or series["histograms"]
-    for series in program.api("query_exemplars", {"query": selector, "start": start, "end": end})["data"]:
+    for series in _data(program, "query_exemplars", query=_ALL_SERIES, start=start, end=end):
         stored[f"exemplars of {json.dumps(series['seriesLabels'], sort_keys=True)}"] = series["exemplars"]
     return stored
+
+
+def _data(program, path, **form):
+    """Query the API. Prometheus gives back the invalid UTF-8 that it has stored."""
+    _, body = program.fetch(f"/api/v1/{path}", form)
+    return json.loads(body.decode(errors="surrogateescape"))["data"]
