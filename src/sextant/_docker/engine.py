@@ -1,5 +1,9 @@
 """Puts the engine's services together."""
 
+import asyncio
+from typing import TYPE_CHECKING
+
+from sextant._docker.buildkit.programs import Programs, state_directory
 from sextant._docker.containers.parts import Parts
 from sextant._docker.containers.service import Containers
 from sextant._docker.daemon import Daemon
@@ -9,6 +13,14 @@ from sextant._docker.objects import create_namespace
 from sextant._docker.store.service import ContainerStore
 from sextant._docker.streams.service import Streams
 from sextant._docker.volumes.service import Volumes
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    from sextant._docker.buildkit import relay as buildkit_relay
+    from sextant._docker.buildkit import service as buildkit_service
+else:
+    buildkit_relay = DeferredModule("sextant._docker.buildkit.relay")
+    buildkit_service = DeferredModule("sextant._docker.buildkit.service")
 
 
 class Engine:
@@ -22,6 +34,9 @@ class Engine:
         self.networks = Networks(daemon, self.store)
         self.streams = Streams(daemon, self.store)
         self.containers = Containers(Parts(daemon, self.store, self.images, self.volumes, self.networks, self.streams))
+        self.buildkit_programs = Programs(daemon)
+        self._relay: buildkit_relay.Relay | None = None
+        self._relay_loading = asyncio.Lock()
 
     async def recover(self) -> None:
         """Read the records, and take over the containers that run."""
@@ -31,3 +46,21 @@ class Engine:
         for service in (self.images, self.volumes, self.networks, self.streams, self.containers):
             await service.recover()
         self.daemon.spawn(self.daemon.informers.run(), "informers")
+        if (state_directory(self.daemon) / "run").exists():
+            self.daemon.spawn((await self.relay()).buildkit.recover(), "clean up after BuildKit")
+
+    async def relay(self) -> "buildkit_relay.Relay":
+        """Return the way to BuildKit, which is loaded and listens from its first use."""
+        async with self._relay_loading:
+            if self._relay is None:
+                buildkit = buildkit_service.BuildKit(self.daemon, self.buildkit_programs, self.networks.steps)
+                relay = buildkit_relay.Relay(buildkit, self.images.catalog)
+                await relay.start()
+                self._relay = relay
+        return self._relay
+
+    async def close(self) -> None:
+        """End the engine's tasks, and with them BuildKit. The containers keep running."""
+        await self.daemon.close()
+        if self._relay is not None:
+            await self._relay.stop()

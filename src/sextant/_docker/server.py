@@ -77,11 +77,15 @@ class EngineServer:
         await self._views.cancel()
         await self._http.stop()
         if self._engine is not None:
-            await self._engine.daemon.close()
+            await self._engine.close()
 
     async def _resume(self) -> None:
-        """Load the engine if containers exist, which need their ports, health checks and restarts."""
-        if not any(self._directory.glob("containers/*")):  # a restored backup has only their records
+        """Load the engine if containers exist, which need their ports, health checks and restarts.
+
+        The steps of a build that has ended with the node's last process need the engine too, which kills them.
+        """
+        has_work = any(self._directory.glob("containers/*")) or any(self._directory.glob("buildkit-*/run"))
+        if not has_work:  # a restored backup has only the containers' records
             async with self._connect() as client:
                 selection = Selection(labels=f"{KIND_LABEL}=container")
                 records = await client.list(SECRETS, NAMESPACE, selection=selection)

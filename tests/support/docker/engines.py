@@ -111,16 +111,20 @@ def host(root: Path, *, is_rootless: bool = False) -> Iterator[Engine]:
 
 
 @contextlib.contextmanager
-def sextant_on(engine: Engine, systems: str = "control-plane,node") -> Iterator[None]:
+def sextant_on(
+    engine: Engine, systems: str = "control-plane,node", more_programs: Path | None = None
+) -> Iterator[None]:
     cluster = engine.cluster
     cluster.data_dir.mkdir(mode=0o700)
     write(cluster.data_dir / "certs.d/docker.io/hosts.toml", f'server = "http://{MIRROR}"\n'.encode())
     subprocess.run(["chown", "-R", f"--reference={cluster.root}", cluster.data_dir], check=True)
+    path = [os.environ["PATH"], *([str(more_programs)] if more_programs else [])]
     if cluster.root.owner() != USER:  # it gets Docker's init program, and the engine without root does without
         programs = cluster.root / "init"
         programs.mkdir()
         (programs / "docker-init").symlink_to(DOCKER.with_name("docker-init"))
-        cluster.prefix += ["env", f"PATH={os.environ['PATH']}:{programs}"]
+        path.append(str(programs))
+    cluster.prefix += ["env", f"PATH={':'.join(path)}"]
     try:
         cluster.start("--only", systems, "--node-name", "node-1")
         yield

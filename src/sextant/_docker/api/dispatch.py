@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from urllib.parse import unquote
 
-from sextant._docker.api import containers, files, images, networks, projects, streams, system, volumes
+from sextant._docker.api import builder, containers, files, images, networks, projects, streams, system, volumes
 from sextant._docker.api.calls import MAX_JSON_BYTES, Call, Route, Version, json_reply
 from sextant._docker.engine import Engine
 from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError, UnavailableError, UnsupportedError
@@ -18,7 +18,7 @@ logger = logging.getLogger("sextant.docker")
 
 ROUTES = [
     route
-    for subject in (system, containers, streams, files, images, networks, volumes, projects)
+    for subject in (system, containers, streams, files, images, networks, volumes, projects, builder)
     for route in subject.ROUTES
 ]
 _VERSIONED_PATH = re.compile(r"/v([0-9.]{1,20})(/.*)", re.DOTALL)
@@ -34,7 +34,6 @@ _HEADERS = [
 _REFUSED_PARTS = {
     **dict.fromkeys(("swarm", "nodes", "services", "tasks", "secrets", "configs"), "Swarm"),
     "plugins": "plug-ins",
-    **dict.fromkeys(("session", "grpc"), "BuildKit's protocol: set DOCKER_BUILDKIT=0"),
 }
 _STATUS_OF_REFUSAL = {400: 400, 403: 403, 413: 400, 422: 400}
 """For the API server's statuses that are the client's fault."""

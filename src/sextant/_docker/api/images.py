@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import orjson
 
@@ -12,7 +13,6 @@ from sextant._docker.api.calls import JSON_TYPE, Call, Routes, json_reply
 from sextant._docker.errors import InvalidParameterError, UnsupportedError
 from sextant._docker.filters import Filters
 from sextant._docker.images import archives, creation, logins, registries, views
-from sextant._docker.images.building import cache
 from sextant._docker.images.building.options import parse_options
 from sextant._docker.images.building.session import Build
 from sextant._docker.images.messages import Messages, failure, output
@@ -20,11 +20,17 @@ from sextant._docker.images.names import parse_name, parse_platform, parse_tag, 
 from sextant._docker.images.removal import PRUNE_FILTERS, Removal
 from sextant._docker.model import fields
 from sextant._docker.model.decoding import decode, parse_json
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.reference import Reference, is_digest
 from sextant.images.remote.auth import Credentials
 from sextant.wire.http.messages import Reply, Response
+
+if TYPE_CHECKING:
+    from sextant._docker.buildkit import builds as buildkit_builds
+else:
+    buildkit_builds = DeferredModule("sextant._docker.buildkit.builds")
 
 logger = logging.getLogger("sextant.docker")
 
@@ -160,17 +166,12 @@ async def commit(call: Call) -> Reply:
 
 @ROUTES.on("POST", "/build")
 async def build(call: Call) -> Reply:
+    if call.text("version") == "2":
+        return await _stream(buildkit_builds.build(await call.engine.relay(), call.query, call.request.body_stream))
     catalog = call.engine.images.catalog
     credentials = logins.parse_logins(call.request.headers.get("x-registry-config"))
     messages = Build(catalog, parse_options(call.query, catalog), credentials).run(call.request.body_stream)
     return await _stream(_quiet(messages) if call.flag("q") else messages)
-
-
-@ROUTES.on("POST", "/build/prune")
-async def prune_build_cache(call: Call) -> Reply:
-    filters = call.filters(cache.PRUNE_FILTERS)
-    freed = await cache.prune_cache(call.engine.daemon, filters, call.integer("keep-storage") or 0)
-    return json_reply({"CachesDeleted": None, "SpaceReclaimed": freed})
 
 
 def _login(call: Call) -> Credentials:
@@ -207,12 +208,13 @@ async def _quiet(messages: Messages) -> Messages:
 
 async def _stream(messages: Messages) -> Reply:
     """Answer with an operation's messages. A failure before the first gets an HTTP status, a later one a message."""
-    first = await anext(messages)
+    first = await anext(messages, None)
 
     async def lines() -> AsyncIterator[bytes]:
         try:
             async with aclosing(messages):
-                yield _encode(first)
+                if first is not None:
+                    yield _encode(first)
                 async for message in messages:
                     yield _encode(message)
         except Exception as error:

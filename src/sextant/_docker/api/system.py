@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 
 import sextant
+from sextant._docker.api.builder import cache_usage
 from sextant._docker.api.calls import JSON_TYPE, Call, Routes, json_line, json_reply
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.events import Events, is_selected
-from sextant._docker.images.building.cache import cache_usage
 from sextant._docker.times import SECOND, format_time, parse_unix_time
 from sextant.foundation.clock import call_later
 from sextant.foundation.jsonio import JSONObject
@@ -27,7 +27,6 @@ _PING_HEADERS = [
     ("content-type", "text/plain; charset=utf-8"),
     ("cache-control", "no-cache, no-store, must-revalidate"),
     ("pragma", "no-cache"),
-    ("builder-version", "1"),
     ("swarm", "inactive"),
 ]
 _CGROUP_FEATURES = ("MemoryLimit", "CpuCfsPeriod", "CpuCfsQuota", "CPUShares", "CPUSet", "PidsLimit")
@@ -37,7 +36,8 @@ _USAGE_SECTIONS = {"image": "Images", "container": "Containers", "volume": "Volu
 @ROUTES.on("HEAD", "/_ping")
 @ROUTES.on("GET", "/_ping")
 async def ping(call: Call) -> Reply:
-    return Response(200, _PING_HEADERS, b"OK" if call.request.method == "GET" else b"")
+    builder = ("builder-version", "2" if await call.engine.buildkit_programs.is_at_hand() else "1")
+    return Response(200, [*_PING_HEADERS, builder], b"OK" if call.request.method == "GET" else b"")
 
 
 @ROUTES.on("GET", "/version")
@@ -128,7 +128,7 @@ async def disk_usage(call: Call) -> Reply:
         "image": engine.images.disk_usage,
         "container": engine.containers.disk_usage,
         "volume": engine.volumes.disk_usage,
-        "build-cache": lambda: cache_usage(engine.daemon),
+        "build-cache": lambda: cache_usage(engine),
     }
     usage: JSONObject = dict.fromkeys(_USAGE_SECTIONS.values())
     for kind in call.query.get("type") or _USAGE_SECTIONS:

@@ -15,6 +15,7 @@ from sextant._docker.daemon import Daemon
 from sextant._docker.errors import DockerError, ForbiddenError
 from sextant._docker.networks import endpoints, etc_files, ipam, links
 from sextant._docker.networks.bridges import Bridges, delete_link, set_default_route
+from sextant._docker.networks.build_steps import StepNetworks
 from sextant._docker.networks.catalog import Catalog
 from sextant._docker.networks.network import HOST_BINDING, PREDEFINED, Network
 from sextant._docker.networks.ports import Ports
@@ -28,12 +29,21 @@ from sextant.runtime.pods.state import Sandbox
 class Sandboxes:
     """Sets up and changes the network namespaces of the containers' pods."""
 
-    def __init__(self, daemon: Daemon, store: ContainerStore, catalog: Catalog, bridges: Bridges, ports: Ports) -> None:
+    def __init__(
+        self,
+        daemon: Daemon,
+        store: ContainerStore,
+        catalog: Catalog,
+        bridges: Bridges,
+        ports: Ports,
+        steps: StepNetworks,
+    ) -> None:
         self._daemon = daemon
         self._store = store
         self._catalog = catalog
         self._bridges = bridges
         self._ports = ports
+        self._steps = steps
         self._resolvers: dict[str, EmbeddedResolver] = {}
         self._last_addresses: dict[str, dict[str, str]] = {}
         """By a network's ID, the address that each of Compose's replicas had last."""
@@ -135,7 +145,7 @@ class Sandboxes:
         endpoint = container.networks[network.name]
         last = self._last_addresses.get(network.id, {})
         known = [other.networks[network.name] for other in self._store.all() if network.name in other.networks]
-        in_use = {other.address for other in known if other.id}
+        in_use = {other.address for other in known if other.id} | self._steps.addresses
         pool = network.pools[0]
         address = endpoint.fixed_address or endpoint.address or last.get(_replica(container), "")
         if not pool.has(address) or address in in_use | pool.reserved:

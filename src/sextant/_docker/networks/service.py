@@ -10,6 +10,7 @@ from sextant._docker.errors import ConflictError, DockerError, ForbiddenError, I
 from sextant._docker.model.extension import KEY
 from sextant._docker.networks import endpoints, etc_files, links, ports
 from sextant._docker.networks.bridges import Bridges
+from sextant._docker.networks.build_steps import StepNetworks
 from sextant._docker.networks.catalog import Catalog
 from sextant._docker.networks.endpoints import EndpointRequest
 from sextant._docker.networks.network import PREDEFINED, Network
@@ -45,7 +46,8 @@ class Networks:
         self._bridges = Bridges(cluster, daemon.context.config.network.mtu, self._pod_network)
         self.catalog = Catalog(daemon, store, self._bridges, machine)
         self._ports = ports.Ports(daemon, store, self._bridges, machine)
-        self._sandboxes = Sandboxes(daemon, store, self.catalog, self._bridges, self._ports)
+        self.steps = StepNetworks(daemon, store, self.catalog, self._bridges)
+        self._sandboxes = Sandboxes(daemon, store, self.catalog, self._bridges, self._ports, self.steps)
         self._unreported: set[str] = set()
         """The IDs of the sandboxes whose new address is not yet their pod's, so that no network policy knows it."""
 

@@ -14,7 +14,7 @@ from sextant.images.oci.manifest import Descriptor, chain_ids, parse_descriptor,
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.runtime._containerd.image_tree import Selection, manifest_for, reference_labels
-from sextant.runtime._containerd.protocol import CRI_NAMESPACE, Call, checked_labels
+from sextant.runtime._containerd.protocol import CRI_NAMESPACE, STAGED_IMAGE_PREFIX, Call, checked_labels
 from sextant.runtime._containerd.storage import Storage
 from sextant.runtime.errors import CRIError, InvalidArgumentError
 from sextant.runtime.image.store import Image
@@ -37,7 +37,7 @@ class CRIImages:
     def put(self, namespace: str, record: JSONObject) -> JSONObject:
         """Store an image record, and return it with the labels that the CRI adds."""
         record = {**record, "criImage": ""}
-        if namespace != CRI_NAMESPACE:
+        if namespace != CRI_NAMESPACE or record["name"].startswith(STAGED_IMAGE_PREFIX):
             self._storage.put_image(namespace, record)
             return record
         name, image = record["name"], self._runnable(record)

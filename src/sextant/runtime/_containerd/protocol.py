@@ -21,6 +21,8 @@ SCHEMA = Schema(
 )
 CGROUPS = Schema(Path(__file__).with_name("cgroups.z"))
 CRI_NAMESPACE = "k8s.io"
+STAGED_IMAGE_PREFIX = "sextant-staged:"
+"""How the name of an image begins that a build is still writing. The CRI does not get such an image."""
 
 _IDENTIFIER = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
 _IDENTIFIER_LENGTH = 76

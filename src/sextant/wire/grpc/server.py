@@ -51,6 +51,7 @@ class Services:
 
     def __init__(self, *, message_bytes: int = MESSAGE_BYTES, compression: bytes = b"") -> None:
         self._methods: dict[bytes, tuple[Method, _Maker]] = {}
+        self._unknown: _Maker | None = None
         self._message_bytes = message_bytes
         self._compression = compression
         self._deadlines: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, Deadlines] = weakref.WeakKeyDictionary()
@@ -126,6 +127,13 @@ class Services:
         """
         self._add(path, "bidi_stream", _coroutine(partial(serve_stream_stream, handler)), message_bytes)
 
+    def unknown_methods(self, handler: Callable[[AsyncCall], AsyncIterator[bytes]]) -> None:
+        """Serve all methods that are not registered, as a proxy does, with a handler like that of ``stream_stream``.
+
+        ``call.method`` has the path. Such calls are not counted. Upstream counterpart: ``UnknownServiceHandler``.
+        """
+        self._unknown = _coroutine(partial(serve_stream_stream, handler))
+
     def _add(self, path: str, shape: str, maker: _Maker, message_bytes: int | None) -> None:
         if path.count("/") != 2 or not path.startswith("/"):
             raise ValueError(f"invalid gRPC path {path!r}: want /package.Service/Method")
@@ -142,6 +150,8 @@ class Services:
         encoding = values.get(b"grpc-encoding", b"")
         timeout = values.get(b"grpc-timeout")
         found = self._methods.get(head.path)
+        if found is None and self._unknown is not None and head.path.isascii():
+            found = (Method(head.path.decode(), "bidi_stream", self._message_bytes), self._unknown)
         seconds = None if timeout is None else framing.parse_timeout(timeout)
         if (
             found is None

@@ -1,0 +1,14 @@
+"""Builds with the real BuildKit. Upstream counterpart: moby's ``builder-next``, which has BuildKit compiled in.
+
+``buildkitd`` is a child of the node's process, and a client of the node's containerd API. So its steps run on the
+node's runtime, and its layers are in the node's content store, where its leases keep them from garbage collection.
+No client talks to ``buildkitd`` itself::
+
+    buildx ── POST /grpc, /session ──┐
+    buildctl ────────────────────────┴→ relay (buildkit.sock) → buildkitd → the runtime (cri.sock)
+
+``programs`` finds ``buildkitd``, ``settings`` configures it, ``process`` runs it once, ``leftovers`` cleans up after
+it, and ``service`` decides when it runs. The ``relay`` passes all calls on unchanged, except for those that start a
+build: ``exports`` brings the result to the node, and ``policy`` has the base images checked. ``upgrades``, ``builds``
+and ``cache`` serve the routes of the Engine API.
+"""

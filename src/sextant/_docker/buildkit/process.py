@@ -1,0 +1,133 @@
+"""One run of ``buildkitd``, from its start to its end."""
+
+import asyncio
+import logging
+import os
+import re
+import sys
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant._docker.buildkit import cni, private_folders
+from sextant._docker.buildkit.programs import NoBuildKitError
+from sextant._docker.buildkit.protocol import CONTROL, MESSAGE_BYTES
+from sextant._docker.buildkit.settings import Paths
+from sextant._docker.daemon import Daemon
+from sextant.foundation._waiting import Patience
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.programs import started_program
+from sextant.wire.grpc import GrpcChannel, GrpcError
+from sextant.wire.limits import ClientLimits, H2Limits
+
+logger = logging.getLogger("sextant.docker.buildkit")
+
+_START_SECONDS = 120.0
+_STOP_SECONDS = 5.0
+_POLL_SECONDS = 0.02
+_LINE_BYTES = 1 << 20
+_FOREIGN_VARIABLES = ("NOTIFY_SOCKET", "LISTEN_", "OTEL_", "JAEGER_", "CONTAINERD_")
+"""These are meant for Sextant or for other clients. The proxies' variables pass."""
+_HARMLESS = re.compile("only the default worker can be used|failed to compute blob by overlay differ")
+"""BuildKit warns of these at each start and for each layer."""
+_LIMITS = ClientLimits(
+    # The trailers of a failed build have its whole Dockerfile.
+    h2=H2Limits(
+        header_list_bytes=MESSAGE_BYTES,
+        header_bomb_bytes=MESSAGE_BYTES,
+        header_block_bytes=MESSAGE_BYTES,
+        continuation_frames=MESSAGE_BYTES >> 14,
+    )
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    """A ``buildkitd`` that has answered. ``output`` ends when it does."""
+
+    channel: GrpcChannel
+    output: asyncio.Task[str]
+
+
+@asynccontextmanager
+async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> AsyncIterator[Process]:
+    """Run ``program`` with the text of a ``buildkitd.toml``. The caller removes its leftovers, before and after.
+
+    Raises:
+        NoBuildKitError: it has ended at its start, or has not answered in time.
+
+    """
+    paths = Paths(daemon)
+    await asyncio.to_thread(_prepare, daemon, settings)
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN_VARIABLES)}
+    launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
+    starting = started_program(
+        *(*launcher, program, "--config", str(paths.settings)),
+        own_group=True,
+        limit=_LINE_BYTES,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+        env=environment | {"TMPDIR": str(paths.temporary)},
+    )
+    async with AsyncExitStack() as stack:
+        child = await stack.enter_async_context(starting)
+        assert child.stdout is not None
+        output = asyncio.create_task(_log_output(child.stdout), name="buildkitd's output")
+        stack.callback(output.cancel)
+        stack.push_async_callback(_terminate, child, daemon.clock)
+        address = f"unix://{paths.daemon_socket}"
+        channel = GrpcChannel(address, limits=_LIMITS, clock=daemon.clock, message_bytes=MESSAGE_BYTES)
+        stack.push_async_callback(channel.close)
+        process = Process(channel, output)
+        await _wait_until_ready(process, daemon.clock)
+        yield process
+
+
+def _prepare(daemon: Daemon, settings: str) -> None:
+    paths = Paths(daemon)
+    paths.temporary.mkdir(parents=True)
+    paths.settings.write_text(settings)
+    cni.install(paths)
+    if daemon.context.findings.clamps.is_rootless:
+        private_folders.cover(daemon.context.config.root)
+
+
+async def _log_output(output: asyncio.StreamReader) -> str:
+    """Copy the output to the node's log, and return the error with which it ends, if any."""
+    failure = ""
+    while True:
+        try:
+            line = await output.readline()
+        except ValueError:
+            line = b"(a line that is too long)"
+        if not line:
+            return failure or "see the node's log"
+        text = line.decode(errors="replace").strip()
+        if text.startswith("buildkitd: "):
+            failure = text.removeprefix("buildkitd: ")
+        logger.log(logging.DEBUG if _HARMLESS.search(text) else logging.INFO, "%s", text)
+
+
+async def _wait_until_ready(process: Process, clock: Clock) -> None:
+    patience = Patience(clock, _START_SECONDS, _POLL_SECONDS)
+    while not process.output.done():
+        try:
+            await process.channel.unary(f"{CONTROL}/Info", b"", timeout_seconds=_START_SECONDS)
+        except GrpcError as error:
+            await patience.sleep_or_raise(NoBuildKitError(f"BuildKit has not started in time: {error.message}"))
+        else:
+            return
+    raise NoBuildKitError(
+        f"BuildKit has ended at its start: {process.output.result()}. "
+        "To build with buildah instead, set DOCKER_BUILDKIT=0"
+    )
+
+
+async def _terminate(child: asyncio.subprocess.Process, clock: Clock) -> None:
+    """Let the daemon close its databases. One that takes too long is killed by ``started_program``."""
+    with suppress(ProcessLookupError, TimeoutError):
+        child.terminate()
+        async with timeout(clock, _STOP_SECONDS):
+            await child.wait()
