@@ -1,6 +1,8 @@
 """Projects whose names are taken get a namespace of their own, and are found there again."""
 
 import contextlib
+import errno
+import os
 import shutil
 from dataclasses import replace
 from types import SimpleNamespace
@@ -277,3 +279,19 @@ async def test_nothing_is_pruned_while_the_owners_of_claims_are_unknown(client, 
     with pytest.raises(DevError, match="cannot tell which objects own a volume claim"):
         await deployer.prune([], everywhere=False)
     assert await deployer.prune([], everywhere=False, volumes=True) == (["configmap/db"], [])
+
+
+async def test_a_folder_that_cannot_be_reached_has_not_been_moved(placer, monkeypatch):
+    first = await namespace_of(placer("private/app", "a"))
+
+    def stat(path, *args, real=os.stat, **kwargs):  # as for a user who may not enter the parent; root always may
+        if "private" in str(path):
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return real(path, *args, **kwargs)
+
+    def access(path, mode, real=os.access):
+        return "private" not in str(path) and real(path, mode)
+
+    monkeypatch.setattr(os, "stat", stat)
+    monkeypatch.setattr(os, "access", access)
+    assert await namespace_of(placer("mine/app", "a")) != first

@@ -17,6 +17,7 @@ from sextant._compose.errors import NotRunningError
 from sextant.api._compose_labels import folder_of_docker_compose
 from sextant.api._project_names import HOME_LABEL, PROJECT_LABEL
 from sextant.cluster.layout import Layout
+from sextant.foundation._folders import is_gone
 from sextant.foundation.jsonio import JSONObject
 
 Place = tuple[str, str]
@@ -116,7 +117,7 @@ class Project(Context):
         A folder that is gone has been moved. With ``-p``, the name alone decides.
         """
         own = (self.folder, self.definition.directory) if self.definition else (self.folder,)
-        return bool(self.choice.name) or os.path.realpath(folder) in map(str, own) or not os.access(folder, os.F_OK)
+        return bool(self.choice.name) or os.path.realpath(folder) in map(str, own) or is_gone(folder)
 
     def owns(self, listed: JSONObject) -> bool:
         """Whether either Compose has made a network or volume for this project."""

@@ -3,6 +3,7 @@
 A project's workloads have claims, but no volumes in the engine. Docker Compose would start them with empty ones.
 """
 
+import asyncio
 import os
 
 from sextant._docker.errors import ConflictError
@@ -14,6 +15,7 @@ from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._folders import is_gone
 from sextant.foundation.jsonio import JSONObject
 
 
@@ -71,8 +73,10 @@ async def _is_of_folder(client: RestClient, claim: JSONObject, folder: str) -> b
     """Whether the record of a claim's project has this folder, or one that is gone because it has been moved."""
     record = await find(client, CONFIGMAPS, RECORD_PREFIX + meta.labels(claim)[PROJECT_LABEL], meta.namespace(claim))
     recorded = (record.get("data") or {}).get("folder", "") if record else ""
-    return bool(folder and recorded) and _is_same_or_gone(recorded, folder)
+    if not (folder and recorded):
+        return False
+    return await asyncio.to_thread(_is_same_or_gone, recorded, folder)  # a network mount may hang
 
 
 def _is_same_or_gone(recorded: str, folder: str) -> bool:
-    return recorded == os.path.realpath(folder) or not os.access(recorded, os.F_OK)
+    return recorded == os.path.realpath(folder) or is_gone(recorded)

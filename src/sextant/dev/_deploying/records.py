@@ -14,6 +14,7 @@ from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient, Selection
 from sextant.dev.errors import DevError
+from sextant.foundation._folders import is_gone
 from sextant.foundation.jsonio import JSONObject
 
 RECORD_LABEL = _project_updates.RECORD_LABEL
@@ -48,7 +49,7 @@ class Record:
         """
         own = workload_names(self.object_names)
         is_alike = bool(self.compose_name and own and services) and (own <= services or services <= own)
-        return is_alike and not os.access(self.folder, os.F_OK)
+        return is_alike and is_gone(self.folder)
 
 
 def workload_names(object_names: Iterable[str]) -> set[str]:

@@ -4,7 +4,6 @@ import contextlib
 import fcntl
 import hashlib
 import json
-import os
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
@@ -34,6 +33,7 @@ from sextant.dev._deploying.records import (
 from sextant.dev._deploying.target import Target
 from sextant.dev._manifests import workloads
 from sextant.dev.errors import DevError
+from sextant.foundation._folders import is_gone
 from sextant.foundation.files import LockFile, LockHeldError
 from sextant.images.building.cache import BuildCache
 
@@ -138,7 +138,7 @@ class Placer:
 
     async def _has_left_files(self, record: Record) -> bool:
         """Whether a node may have files that only this record leads to their folder."""
-        if not (record.file_nodes and os.access(record.folder, os.F_OK)):
+        if not record.file_nodes or is_gone(record.folder):
             return False
         listing = await list_holders(self._client, record.name, record.namespace)
         return bool(listing.holders or listing.gaps)
@@ -273,7 +273,7 @@ async def settle(
 def _before_move(namesakes: Sequence[Record], project: Project, object_names: Collection[str]) -> Record | None:
     """Return the record that a project had before its folder was moved: a like one, whose folder has gone."""
     names, compose_name = frozenset(object_names), project.contents.compose.name
-    orphans = [record for record in namesakes if not os.access(record.folder, os.F_OK)]
+    orphans = [record for record in namesakes if is_gone(record.folder)]
     for record in orphans:
         if names and names == record.object_names:
             return record

@@ -1,13 +1,12 @@
 """Gives a project the record and the namespace that its workloads would have."""
 
-import os
-
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Place
 from sextant._compose.identity import new_name
 from sextant._compose.workloads.session import Session
 from sextant.api._projects import resource_name
 from sextant.dev._deploying.records import Record, list_records, path_text
+from sextant.foundation._folders import is_gone
 
 
 @in_session
@@ -23,7 +22,7 @@ async def adopt_if_moved(session: Session) -> None:
         return
     records = await list_records(session.client)
     namesakes = (one for one in records if one.compose_name == session.name or one.name == session.new_name)
-    if not all(os.access(record.folder, os.F_OK) for record in namesakes):
+    if any(is_gone(record.folder) for record in namesakes):
         await _reserve_names(session)
 
 
