@@ -1,13 +1,18 @@
 """Which copies of a Compose service may share data, and the refusal of the others."""
 
+import os
+from pathlib import Path
+
 import msgspec
 import pytest
 
 from sextant._compose.labels import WORKLOAD
 from sextant.api._project_names import ONE_OFF_LABEL, PROJECT_LABEL
 from sextant.cri.annotations import NEEDS_HOOKS
+from sextant.foundation.mountinfo import parse_mounts
 from sextant.runtime.errors import FailedPreconditionError
-from sextant.runtime.pods._single_owner import SERVICE_COPY, ServiceCopy, are_rivals, claim_places
+from sextant.runtime.pods import _single_owner
+from sextant.runtime.pods._single_owner import HELD_PLACES, SERVICE_COPY, ServiceCopy, are_rivals, claim_places
 from sextant.runtime.pods.state import EXITED, READY, Container, Sandbox, State
 
 
@@ -91,3 +96,14 @@ async def test_a_container_that_the_engine_has_not_described_yet_counts_as_a_riv
     del earlier.config[SERVICE_COPY]
     with pytest.raises(FailedPreconditionError, match="waits for the Docker engine"):
         await create("workloads")
+
+
+async def test_the_files_that_the_runtime_gives_each_pod_are_not_its_data(create, tmp_path, monkeypatch):
+    (tmp_path / "home").mkdir()
+    unrelated = await create(copy("blog", "dev-blog/blog"))
+    unrelated.pid = os.getpid()
+    ((device, data),) = unrelated.config[HELD_PLACES]
+    hosts = Path(data).with_name("home") / "sextant/hosts"
+    table = f"1 0 {device} {data} /data rw - ext4 disk rw\n2 0 {device} {hosts} /etc/hosts rw - ext4 disk rw\n"
+    monkeypatch.setattr(_single_owner, "parse_mounts", lambda _: parse_mounts(table))
+    assert (await create(OURS, "home")).config[HELD_PLACES]

@@ -12,7 +12,7 @@ folder hides nothing. Replicas, one-off containers and different services share 
 import asyncio
 import os
 from collections.abc import Iterable, Mapping
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, NamedTuple
 
 import msgspec
@@ -179,7 +179,11 @@ def _writable_places(mounts: Iterable[Mapping[str, Any]]) -> dict[str, Place]:
 def _may_hold_data(mount: Mapping[str, Any]) -> bool:
     options = set(mount.get("options") or ())
     is_writable_bind = "ro" not in options and not options.isdisjoint(("bind", "rbind"))
-    return is_writable_bind and not any(map(PurePosixPath(mount["destination"]).is_relative_to, _FILES_OF_THE_POD))
+    return is_writable_bind and not _is_file_of_the_pod(PurePosixPath(mount["destination"]))
+
+
+def _is_file_of_the_pod(destination: PurePath) -> bool:
+    return any(map(destination.is_relative_to, _FILES_OF_THE_POD))
 
 
 def _mounted_places(container: Container) -> list[Place]:
@@ -190,4 +194,5 @@ def _mounted_places(container: Container) -> list[Place]:
         table = Path(f"/proc/{container.pid}/mountinfo").read_text(errors="replace")
     except OSError:  # it has just ended, and its recorded places count until its exit is noted
         return []
-    return [Place(mount.device, str(mount.root)) for mount in parse_mounts(table) if "rw" in mount.options]
+    writable = (mount for mount in parse_mounts(table) if "rw" in mount.options)
+    return [Place(mount.device, str(mount.root)) for mount in writable if not _is_file_of_the_pod(mount.point)]
