@@ -66,7 +66,9 @@ def stop_containers(layout: Layout) -> None:
 
     async def stop_all(containers: list[Container]) -> None:
         async with asyncio.timeout(_STOP_SECONDS):
-            await asyncio.gather(*map(stop, containers))
+            outcomes = await asyncio.gather(*map(stop, containers), return_exceptions=True)
+        for error in filter(None, outcomes):  # only now, since leaving early would cancel the other stops
+            raise error
 
     try:
         asyncio.run(stop_all([one for one in _recorded_containers(layout) if one.state.is_running]))
