@@ -162,7 +162,7 @@ def _prepare_move(project: Project, flags: SimpleNamespace) -> None:
         remember_workloads(project)
         if flags.volumes:
             forget_volumes(project, list(flags.services))
-    except OSError as error:  # `down` must work on a full disk
+    except (OSError, RefusalError) as error:  # `down` must work on a full disk, and with a damaged file
         project.output.warn(f"containers will not get the host names and anonymous volumes of the workloads: {error}")
 
 

@@ -29,8 +29,9 @@ def read_former_services(project: Project) -> dict[str, FormerService]:
         stored = json.loads(file.read_bytes())
         if stored["version"] == _FORMAT_VERSION:
             return {key: FormerService(one["hostname"], one["volumes"]) for key, one in stored["services"].items()}
-    except (ValueError, KeyError, TypeError) as error:
-        raise RefusalError(f"cannot read {file}, which has the project's host names: {error}") from error
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        problem = f"cannot read {file}, which has the host names and anonymous volumes of former workloads: {error}"
+        raise RefusalError(f"{problem}. To go on without them, delete it") from error
     raise RefusalError(f"{file} is not of version {_FORMAT_VERSION}: use the Sextant that wrote it, or delete it")
 
 

@@ -1,0 +1,38 @@
+"""The file in which ``down`` leaves the host names and anonymous volumes of a project's workloads."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from sextant._compose import dispatch, moves
+from sextant._compose.convergence.cluster import carrying
+from sextant._compose.errors import RefusalError
+from sextant.cluster.layout import Layout
+
+UNREADABLE = ["", '{"version": 1, "services": []}', '{"version": 2}']
+
+
+def project_with(text, directory):
+    warnings = []
+    output = SimpleNamespace(warn=warnings.append, warnings=warnings)
+    project = SimpleNamespace(place=("shop", "default"), layout=Layout(directory), output=output)
+    file = moves._file(project)
+    file.parent.mkdir()
+    file.write_text(text)
+    return project
+
+
+@pytest.mark.parametrize("text", UNREADABLE)
+def test_an_unreadable_file_is_refused_with_a_remedy(tmp_path, text):
+    with pytest.raises(RefusalError, match=r"default\.shop\.json.*delete it"):
+        moves.read_former_services(project_with(text, tmp_path))
+
+
+@pytest.mark.parametrize("text", UNREADABLE)
+def test_an_unreadable_file_does_not_keep_down_from_stopping_workloads(tmp_path, monkeypatch, text):
+    project = project_with(text, tmp_path)
+    monkeypatch.setattr(carrying, "_describe_workloads", lambda _: {"db": moves.FormerService("db", {})})
+    dispatch._prepare_move(project, SimpleNamespace(volumes=False))
+    (warning,) = project.output.warnings
+    assert warning.startswith("containers will not get the host names")
+    assert moves._file(project).read_text() == text
