@@ -195,7 +195,7 @@ class Supervisor:
                     await self._cancel_restart(container)
                 except Exception as error:  # noqa: BLE001 - the container's state has it too
                     delay = restarts.delay_after_failed_start(delay)
-                    reason = one_sentence(error)
+                    container.state.error = reason = one_sentence(error)
                     logger.warning("container %s is tried again in %g s: %s", container.name, delay, reason)
                     self._daemon.spawn(self._restart_after(container, delay, exited_at), "restart a container")
 

@@ -26,6 +26,7 @@ from sextant._docker.networks.rules import GatewayPort
 from sextant._docker.store.service import ContainerStore
 from sextant.api.hostports import EVERY_ADDRESS, FIRST_UNPRIVILEGED_PORT, LOOPBACK, OTLP_PORTS, PRIVILEGED_PORT_OFFSET
 from sextant.client._project_ports import release_ports
+from sextant.foundation._periodic import every
 from sextant.foundation.conntrack import forget_flows
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net._machine_network import MachineNetwork
@@ -149,27 +150,27 @@ class Ports:
     async def _await_addresses(self, published: _Published) -> None:
         """Move ports to their written addresses as those appear, for as long as the container's ports are open."""
         container = published.rights.container
-        while self._published.get(container.id) is published and self.awaited(container):
-            await self._daemon.clock.sleep(_ADDRESS_POLL_SECONDS)
+        async for attempt in every(_ADDRESS_POLL_SECONDS, "wait for a port's address", self._daemon.clock, logger):
             async with self._changing:
-                for mapping in published.mappings if self._published.get(container.id) is published else ():
-                    if mapping.awaited and await self._move_to_address(published, mapping, mapping.awaited):
-                        container.ports = _describe(container, published.mappings)
-                        self._daemon.spawn(self._store.checkpoint(container), "save a container's ports")
+                if self._published.get(container.id) is not published or not self.awaited(container):
+                    return
+                with attempt:
+                    for mapping in published.mappings:
+                        if mapping.awaited:
+                            await self._move_to_address(published, mapping, mapping.awaited)
 
-    async def _move_to_address(self, published: _Published, mapping: _Mapping, written: Binding) -> bool:
-        """Open a written binding in place of the spare port, and return whether that has worked."""
+    async def _move_to_address(self, published: _Published, mapping: _Mapping, written: Binding) -> None:
+        """Open a written binding in place of the spare port, or else note what prevents that."""
+        ports = written.host_ports if written.host_ports.start else _ANY_PORT
         try:
-            listener = await self._open(
-                published, written, written.host_ports if written.host_ports.start else _ANY_PORT
-            )
+            listener = await self._open(published, written, ports)
         except OSError as error:
             mapping.obstacle = error
-            return False
+            return
         await mapping.listener.resources.aclose()
         mapping.listener, mapping.obstacle, mapping.awaited = listener, None, None
         logger.info("the container %s has got %s", published.rights.container.name, _address_of(written))
-        return True
+        await self._offer_former_ports()  # which also records the new port
 
     async def withdraw(self, container: Container) -> None:
         if container.id in self._published:
@@ -318,8 +319,8 @@ class Ports:
         return None
 
     def _mappings(self, protocol: str) -> list[_Mapping]:
-        every = (mapping for published in self._published.values() for mapping in published.mappings)
-        return [mapping for mapping in every if mapping.listener.binding.protocol == protocol]
+        mappings = (mapping for published in self._published.values() for mapping in published.mappings)
+        return [mapping for mapping in mappings if mapping.listener.binding.protocol == protocol]
 
     def _explain(self, error: OSError, binding: Binding) -> str:
         port = binding.host_ports[-1]
