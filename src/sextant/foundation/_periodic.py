@@ -43,6 +43,7 @@ def every(
     is_fixed_rate: bool = False,
     wake: asyncio.Event | None = None,
     fatal: ErrorTypes = (),
+    foreseen: ErrorTypes = (),
     complaint: str = "",
     level: int = logging.WARNING,
 ) -> "Rounds":
@@ -58,12 +59,14 @@ def every(
         is_fixed_rate: Whether a pause counts from the start of the last round. Missed rounds are not made up for.
         wake: An event that ends a pause early. The task clears it.
         fatal: The exceptions that end the task. They reach the caller unchanged.
+        foreseen: The exceptions that are no programming errors, besides ``OSError`` and Sextant's own types.
         complaint: What the log says of a failed round, before the error. By default it says that the task failed.
         level: The log level of a foreseen error. A programming error is always logged as an error, with a traceback.
 
     """
     schedule = _Schedule(seconds, first_after, retry_after, is_fixed_rate, wake)
-    return Rounds(schedule, clock, Attempt(name, clock, logger, fatal, complaint or f"{name} failed", level))
+    policy = _FailurePolicy(fatal, foreseen, complaint or f"{name} failed", level)
+    return Rounds(schedule, clock, Attempt(name, clock, logger, policy))
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,19 @@ class _Schedule:
     retry_after: Seconds | None
     is_fixed_rate: bool
     wake: asyncio.Event | None
+
+
+@dataclass(frozen=True, slots=True)
+class _FailurePolicy:
+    fatal: ErrorTypes
+    foreseen: ErrorTypes
+    complaint: str
+    level: int
+
+    def is_foreseen(self, error: BaseException) -> bool:
+        """Whether the error's message says all, so that the log needs no traceback."""
+        is_own = type(error).__module__.startswith("sextant.")
+        return is_own or isinstance(error, (OSError, self.foreseen))
 
 
 class Rounds:
@@ -123,15 +139,11 @@ class Rounds:
 class Attempt:
     """The context manager around each round of one task. It counts and logs an exception, and then suppresses it."""
 
-    def __init__(
-        self, name: str, clock: Clock, logger: logging.Logger, fatal: ErrorTypes, complaint: str, level: int
-    ) -> None:
+    def __init__(self, name: str, clock: Clock, logger: logging.Logger, policy: _FailurePolicy) -> None:
         self._name = name
         self._clock = clock
         self._logger = logger
-        self._fatal = fatal
-        self._complaint = complaint
-        self._level = level
+        self._policy = policy
         self._logged: set[str] = set()
         self._window_end = 0.0
         self.has_failed = False
@@ -148,7 +160,7 @@ class Attempt:
         if not isinstance(error, Exception):  # a success, a cancellation, or the end of the process
             return False
         FAILED_ROUNDS[self._name] += 1
-        if any(isinstance(leaf, self._fatal) for leaf in flatten(error)):
+        if any(isinstance(leaf, self._policy.fatal) for leaf in flatten(error)):
             return False
         self._log(error)
         return True
@@ -162,16 +174,11 @@ class Attempt:
         if text in self._logged or len(self._logged) >= ERRORS_PER_WINDOW:
             return
         self._logged.add(text)
-        if all(map(_is_foreseen, flatten(error))):
-            self._logger.log(self._level, "%s: %s", self._complaint, text)
+        if all(map(self._policy.is_foreseen, flatten(error))):
+            self._logger.log(self._policy.level, "%s: %s", self._policy.complaint, text)
         else:
-            self._logger.error("%s: %s", self._complaint, text, exc_info=error)
+            self._logger.error("%s: %s", self._policy.complaint, text, exc_info=error)
 
 
 def _length(seconds: Seconds) -> float:
     return seconds() if callable(seconds) else seconds
-
-
-def _is_foreseen(error: BaseException) -> bool:
-    """Whether the message says all: the operating system raised the error, or it is of one of Sextant's own types."""
-    return isinstance(error, OSError) or type(error).__module__.startswith("sextant.")

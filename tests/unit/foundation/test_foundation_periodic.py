@@ -105,6 +105,13 @@ async def test_only_a_programming_error_is_logged_with_a_traceback(start, caplog
     assert logged == [("WARNING", False), ("ERROR", True)]
 
 
+async def test_a_task_names_the_errors_that_bad_input_causes(start, caplog):
+    clock, _, _ = start(raising([ValueError("no key set"), KeyError("bug")]), foreseen=ValueError)
+    await clock.advance(20)
+    logged = [(record.levelname, bool(record.exc_info)) for record in caplog.records]
+    assert logged == [("WARNING", False), ("ERROR", True)]
+
+
 @pytest.mark.parametrize("error", [SextantError("lost"), ExceptionGroup("several", [OSError(), SextantError("lost")])])
 async def test_a_fatal_error_ends_the_task(start, error):
     clock, starts, task = start(raising([OSError("full"), error]), fatal=SextantError)

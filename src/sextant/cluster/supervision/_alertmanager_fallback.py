@@ -93,6 +93,7 @@ async def keep_last_valid(layout: Layout, clock: Clock) -> None:
         clock,
         logger,
         first_after=0,
+        foreseen=yaml.YAMLError,
         complaint="no copy of Alertmanager's valid configuration is kept",
     ):
         with attempt:

@@ -63,6 +63,7 @@ class JwksResolver:
             self._host.logger,
             first_after=0,
             retry_after=Backoff().next,
+            foreseen=(ValueError, msgspec.DecodeError),
             complaint=f"cannot fetch the keys at {uri}",
         ):
             if uri not in self._wanted:

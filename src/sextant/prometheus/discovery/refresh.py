@@ -29,6 +29,7 @@ async def refresh_loop(
         clock,
         _LOGGER,
         first_after=0,
+        foreseen=Exception,
         complaint=f"Unable to refresh target groups of {kind} discovery",
     ):
         with attempt:

@@ -50,6 +50,7 @@ class TargetAllocatorClient:
             self._settings.clock,
             self._settings.logger,
             first_after=0,
+            foreseen=ValueError,
             complaint="Failed to retrieve job list",
             level=logging.ERROR,
         ):
