@@ -121,8 +121,9 @@ def _run_on_containers(verb: str, project: Project, flags: SimpleNamespace) -> i
 def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, workloads: list[str]) -> int:
     route = _ROUTES[verb]
     running = {one.service for one in project.containers()}
+    has_active_containers = bool(project.containers(one_offs=True))
     is_up = verb in ("up", "watch") and not getattr(flags, "no_start", False)
-    if (route.creates or route.starts) and (is_up or not running):
+    if (route.creates or route.starts) and (is_up or not has_active_containers):
         _require_support_of_workloads(verb, flags)
         if running and project.definition:  # whatever runs as a container goes on as a workload
             named = flags.services or project.definition.services
@@ -133,7 +134,7 @@ def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, work
     if route.ends:
         without_deletions = SimpleNamespace(**vars(flags) | {"volumes": False, "rmi": ""})  # containers still use those
         return _run_on_workloads(verb, project, without_deletions) or _run_on_containers(verb, project, flags)
-    if project.containers(one_offs=True) or not route.workloads:
+    if has_active_containers or not route.workloads:
         project.output.warn(
             f"this project also has {', '.join(workloads)}, which this command leaves out: "
             "'up' keeps only those workloads, and 'down' removes both forms"
