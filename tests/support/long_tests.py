@@ -37,10 +37,10 @@ WORDS = {
     "controllers": "autoscaling workloads",
     "dev": "build_secrets compose docker_link publish",
     "foundation/_platform": "like_macos windows",
-    "images": "build_secrets builds registry",
+    "images": "build_secrets builds pulls registry",
     "metrics": "alerts promql",
     "node": "coredns csi flows host pod volumes way_in",
-    "runtime": "containerd pod single_owner",
+    "runtime": "containerd pod pulls single_owner",
     "simulation": "cert_manager chart_check local test_command test_containers test_leftovers",
     "telemetry": "otelcol visibility",
 }

@@ -151,7 +151,7 @@ def _without_empty(value):
 
 
 def compare_metrics_servers(directory, seed, count):
-    """Compare what both servers answer and store. In the end, Prometheus must be able to scrape Sextant's ``/federate``."""
+    """Compare what both servers answer and store. In the end, Prometheus scrapes Sextant's ``/federate``."""
     findings, rng = Findings(), Random(seed)
     for name, settings in _OTLP_SETTINGS.items():
         config = {"otlp": settings}

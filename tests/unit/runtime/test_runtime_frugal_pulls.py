@@ -23,6 +23,7 @@ from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import user_access
 from sextant.images.remote.auth import Credentials
 from sextant.node.cri import CRIClient
+from sextant.runtime.image import sharing
 from sextant.runtime.image.archive import import_archive
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
@@ -140,7 +141,9 @@ async def test_callers_set_no_limit_on_a_whole_pull(monkeypatch):
     monkeypatch.setattr(cluster_images, "HttpClient", lambda _: transport)
     await CRIClient(transport).pull("app")
     await cluster_images.NodeImageStore(Mock()).pull("app", Credentials())
-    assert [call.kwargs["timeout_seconds"] for call in transport.request.call_args_list] == [None, None]
+    monkeypatch.setattr(sharing, "HttpClient", lambda _: transport)
+    await sharing.BorrowedImageStore.ask_owner(Mock(), "PullImage", {})
+    assert [call.kwargs["timeout_seconds"] for call in transport.request.call_args_list] == [None] * 3
 
 
 def test_attestations_that_docker_save_lists_are_no_images(tmp_path):

@@ -27,7 +27,7 @@ from sextant.runtime.system.records import read_records
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 
-_OWNER_SECONDS = 1800.0  # a kubelet's deadline for a pull
+_OWNER_SECONDS = 1800.0  # for all calls but a pull, which the owner ends if it makes no progress
 
 
 class _OwnerError(CRIError):
@@ -113,9 +113,10 @@ class BorrowedImageStore(_SharedImageStore):
 
         """
         client = HttpClient(f"unix://{self._sharing.owner_socket}")
+        seconds = None if method == "PullImage" else _OWNER_SECONDS
         try:
             response = await client.request(
-                "POST", f"/{IMAGES}/{method}", body=orjson.dumps(request), timeout_seconds=_OWNER_SECONDS
+                "POST", f"/{IMAGES}/{method}", body=orjson.dumps(request), timeout_seconds=seconds
             )
         except (TransportError, TimeoutError) as error:
             raise UnavailableError(f"the runtime that stores this machine's images does not answer: {error}") from error
