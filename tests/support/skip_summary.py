@@ -35,6 +35,7 @@ REMEDIES = {
     (
         r"kubectl|kube-\w+|helm|cosign|coredns|docker-compose|redis|age|etcd\w*|docker-registry|containerd-shim|ctr"
         r"|node_exporter|victoria-metrics|aetcd|grpcio-\w+|pandas|pyarrow|uv|h2spec|prometheus|promtool|otelcol|dockerd"
+        r"|buildkitd|docker-buildx|docker is"
     ): "run `make peers`",
     (
         r"runc|nft|nftables|iptables|ip|newuidmap|slirp4netns|containernetworking-plugins|busybox|curl|nghttp|h2load"

@@ -1,6 +1,7 @@
 """The engine's names, changes, logins and build contexts."""
 
 import base64
+import json
 import random
 from contextlib import suppress
 from pathlib import Path
@@ -63,6 +64,16 @@ def test_logins_are_found_by_their_registry():
     login = logins.parse_logins(header.decode().rstrip("="))["docker.io"]
     assert (login.username, login.identity_token) == ("me", "t")
     assert not logins.parse_login("null").username
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_login_under_a_registrys_exact_address_wins(order):
+    hub = "https://index.docker.io/v1/"
+    exact = {hub: "me", "registry.example": "me"}
+    others = dict.fromkeys((f"{hub}access-token", f"{hub}refresh-token", "https://registry.example/v2/"), "other")
+    entries = {address: {"username": user} for address, user in list((exact | others).items())[::order]}
+    found = logins.parse_logins(base64.urlsafe_b64encode(json.dumps(entries).encode()).decode())
+    assert {host: login.username for host, login in found.items()} == {"docker.io": "me", "registry.example": "me"}
 
 
 def test_steps_are_numbered_through_the_stages():

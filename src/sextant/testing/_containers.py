@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant._docker.access import client_environment, wait_for_engine
+from sextant._docker.access import client_environment, find_builder, wait_for_engine
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.client.rest import RestClient
@@ -85,13 +85,14 @@ async def container_session(options: SessionOptions, report: Path | None) -> Asy
             environment["SEXTANT_KUBERNETES_VERSION"] = options.kubernetes_version
         if options.docker:
             await wait_for_engine(layout.docker_socket)
-            environment = _docker_environment(layout.docker_socket, environment)
+            builder = await find_builder(layout.docker_socket, is_probe=True)  # each run would pull BuildKit anew
+            environment = _docker_environment(layout.docker_socket, environment, is_classic=not builder.is_buildkit)
             if real_client := find_program("docker"):  # before a link to Sextant, whose compose needs the local cluster
                 (directory / "bin/docker").symlink_to(Path.cwd() / real_client)
         yield ContainerSession(client, environment)
 
 
-def _docker_environment(socket: Path, inherited: Mapping[str, str]) -> dict[str, str]:
+def _docker_environment(socket: Path, inherited: Mapping[str, str], *, is_classic: bool) -> dict[str, str]:
     """Return a command's environment, with Docker's clients and Testcontainers set to the engine at ``socket``."""
     properties = Path(inherited.get("HOME", "/"), ".testcontainers.properties")
     defaults = {"TESTCONTAINERS_RYUK_DISABLED": "true"}  # the whole engine is removed anyway
@@ -100,7 +101,7 @@ def _docker_environment(socket: Path, inherited: Mapping[str, str]) -> dict[str,
         defaults = {}
     return {
         **defaults,
-        **client_environment(socket, inherited),
+        **client_environment(socket, inherited, is_classic=is_classic),
         "TESTCONTAINERS_DOCKER_SOCKET_OVERRIDE": str(socket),
         # In a CI job's container, they would look for published ports at a gateway.
         "TESTCONTAINERS_HOST_OVERRIDE": "localhost",

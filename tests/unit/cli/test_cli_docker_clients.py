@@ -50,9 +50,21 @@ def test_what_the_link_lacks_goes_to_the_client(client, monkeypatch, tmp_path, l
     result = link(line)
     argv, environment = client.replace_process.call_args.args
     assert argv == ["/real/docker", *line.split()]
-    assert (environment["DOCKER_HOST"], environment["DOCKER_BUILDKIT"]) == (own, "0")
+    assert environment["DOCKER_HOST"] == own
     assert "DOCKER_TLS_VERIFY" not in environment
     assert (client.start_engine.called, "left out" in result.stderr, result.stdout) == (starts, has_note, "")
+
+
+@pytest.mark.parametrize("has_buildkit", [False, True])
+@pytest.mark.parametrize(("line", "is_probe"), [("build .", False), ("image build .", False), ("builder du", True)])
+def test_the_classic_builder_is_selected_only_without_buildkit(client, monkeypatch, line, is_probe, has_buildkit):
+    find_builder = AsyncMock(return_value=access.Builder(has_buildkit))
+    monkeypatch.setattr(real_client, "find_builder", find_builder)
+    monkeypatch.delenv("DOCKER_BUILDKIT", raising=False)
+    link(line)
+    _, environment = client.replace_process.call_args.args
+    assert environment.get("DOCKER_BUILDKIT") == (None if has_buildkit else "0")
+    assert find_builder.call_args.kwargs == {"is_probe": is_probe}
 
 
 def test_without_a_client_its_package_is_named(client):
@@ -132,8 +144,9 @@ def test_no_variable_leads_a_test_to_another_engine(monkeypatch, tmp_path):
     (tmp_path / ".testcontainers.properties").write_text("tc.host = other\n")
     others = dict.fromkeys(["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CERT_PATH", "TC_HOST"], "other")
     kept = {"HOME": str(tmp_path), "DOCKER_CONFIG": "logins", "TESTCONTAINERS_RYUK_DISABLED": "false"}
-    environment = _docker_environment(tmp_path / "docker.sock", others | kept)
+    environment = _docker_environment(tmp_path / "docker.sock", others | kept, is_classic=True)
     assert "other" not in environment.values()
     assert kept.items() <= environment.items()
     assert "tc.host" in warn.call_args.args[0]
-    assert "TESTCONTAINERS_RYUK_DISABLED" not in _docker_environment(tmp_path / "docker.sock", {"HOME": str(tmp_path)})
+    plain = _docker_environment(tmp_path / "docker.sock", {"HOME": str(tmp_path)}, is_classic=False)
+    assert plain.keys().isdisjoint(("TESTCONTAINERS_RYUK_DISABLED", "DOCKER_BUILDKIT"))

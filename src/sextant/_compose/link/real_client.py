@@ -1,5 +1,6 @@
 """Hands a command that the link lacks to Docker's own client, set up for the local cluster's engine."""
 
+import asyncio
 import hashlib
 import os
 from collections.abc import Sequence
@@ -8,7 +9,7 @@ from typing import NoReturn
 from sextant._compose.docker_host import require_this_machine
 from sextant._compose.errors import RefusalError
 from sextant._compose.link.starting import start_engine
-from sextant._docker.access import client_environment
+from sextant._docker.access import client_environment, find_builder
 from sextant.cluster.layout import Layout
 from sextant.foundation._platform.processes import replace_process
 from sextant.foundation.programs import find_program
@@ -20,10 +21,10 @@ _INSTALL = (
     "and keep this link before it on the PATH"
 )
 _ENGINE_VERBS = (
-    "attach", "build", "builder", "commit", "container", "cp", "create", "diff", "events", "exec", "export", "history",
-    "image", "images", "import", "info", "inspect", "kill", "load", "logs", "network", "pause", "port", "ps", "pull",
-    "push", "rename", "restart", "rm", "rmi", "run", "save", "start", "stats", "stop", "system", "tag", "top",
-    "unpause", "update", "version", "volume", "wait",
+    "attach", "bake", "build", "builder", "buildx", "commit", "container", "cp", "create", "diff", "events", "exec",
+    "export", "history", "image", "images", "import", "info", "inspect", "kill", "load", "logs", "network", "pause",
+    "port", "ps", "pull", "push", "rename", "restart", "rm", "rmi", "run", "save", "start", "stats", "stop", "system",
+    "tag", "top", "unpause", "update", "version", "volume", "wait",
 )  # fmt: skip
 """Others, such as ``login`` or a mistyped one, start no cluster."""
 
@@ -41,10 +42,20 @@ def find_client(arguments: Sequence[str], reason: str) -> str:
 
 def run_client(program: str, arguments: Sequence[str], layout: Layout) -> NoReturn:
     """Replace this process with the client."""
+    is_classic = False
     if arguments[0] in _ENGINE_VERBS and "--help" not in arguments[:2]:
         start_engine(layout, may_install=True)
-    environment = client_environment(layout.docker_socket, os.environ)
+        is_classic = _needs_classic_builder(arguments, layout)
+    environment = client_environment(layout.docker_socket, os.environ, is_classic=is_classic)
     replace_process([program, *arguments], environment | {_HANDED_OVER: _digest(arguments)})
+
+
+def _needs_classic_builder(arguments: Sequence[str], layout: Layout) -> bool:
+    """Whether the command uses a builder, and the engine cannot have BuildKit. Only a build makes it pull BuildKit."""
+    is_build = arguments[0] == "build" or tuple(arguments[:2]) in (("image", "build"), ("builder", "build"))
+    if not (is_build or arguments[0] == "builder") or os.environ.get("DOCKER_BUILDKIT") == "0":
+        return False
+    return not asyncio.run(find_builder(layout.docker_socket, is_probe=not is_build)).is_buildkit
 
 
 def _digest(arguments: Sequence[str]) -> str:

@@ -27,6 +27,7 @@ from sextant.images.remote.auth import Credentials
 from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.plugins.graph import Plugins
 from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Health, Services, Status, UnaryCall
+from sextant.wire.http.messages import TransportError
 from sextant.wire.http.server import UnixListener
 
 if TYPE_CHECKING:
@@ -42,21 +43,22 @@ _POLICY_VERIFIER = "policy"
 
 @asynccontextmanager
 async def guarding(daemon: Daemon, channel: GrpcChannel, request: Message) -> AsyncIterator[None]:
-    """Give a ``SolveRequest`` a policy session, which lasts as long as the block, if the cluster restricts images.
+    """Give a ``SolveRequest`` a policy session, which lasts as long as the block.
+
+    The cluster is asked only once the build runs, since a client gives up on a build that has not begun in seconds.
 
     Raises:
-        ForbiddenError: the client has brought a policy session of its own, and BuildKit asks only one.
+        ForbiddenError: the cluster restricts images, but the client has a policy session, and BuildKit asks only one.
 
     """
-    # Any image policy refuses an image that has only an ID, since it cannot judge it.
-    if not _other_verifiers(daemon) and not await _objection(daemon, _UNKNOWN_IMAGE):
+    if request.policy_session:
+        if await _restricts_images(daemon):
+            raise ForbiddenError(
+                "a build cannot have a source policy of its own while the cluster has image policies: "
+                "add --policy disabled=true"
+            )
         yield
         return
-    if request.policy_session:
-        raise ForbiddenError(
-            "a build cannot have a source policy of its own while the cluster has image policies: "
-            "add --policy disabled=true"
-        )
     request.policy_session = secrets.token_hex(16)
     services = Services(message_bytes=MESSAGE_BYTES)
     services.unary(_CHECK, _Verifier(daemon, read_map(request.options).get("image-resolve-mode", "")).check)
@@ -80,18 +82,23 @@ class _Verifier:
     def __init__(self, daemon: Daemon, resolve_mode: str) -> None:
         self._daemon = daemon
         self._resolve_mode = resolve_mode
+        self._is_restricted: bool | None = None
         self._admitted: set[Reference] = set()
 
     async def check(self, encoded: bytes, _call: UnaryCall) -> bytes:
         try:
             return encode(await self._decide(MESSAGES["PolicyRequest"].FromString(encoded)))
-        except SextantError as error:
+        except (SextantError, TransportError, OSError) as error:
             raise GrpcError(Status.UNKNOWN, one_sentence(error)) from error
 
     async def _decide(self, request: Message) -> Message:
         response = MESSAGES["PolicyResponse"]
         source = request.resolved.source
         if not source.identifier.startswith(_IMAGE_SCHEME):
+            return response(decision={"action": _ALLOW})
+        if self._is_restricted is None:
+            self._is_restricted = await _restricts_images(self._daemon)
+        if not self._is_restricted:  # so that BuildKit does not blame a policy for an image that it cannot find
             return response(decision={"action": _ALLOW})
         image = parse_name(source.identifier.removeprefix(_IMAGE_SCHEME))
         if image.digest:
@@ -121,6 +128,11 @@ class _Verifier:
             async with transfer.connect(image, Credentials()) as repository:
                 top, _ = await repository.manifest(image.digest)
                 await verifiers.verify(image, top, repository)
+
+
+async def _restricts_images(daemon: Daemon) -> bool:
+    """Whether the node has a verifier, or the cluster refuses an image without a name, as any image policy makes it."""
+    return bool(_other_verifiers(daemon) or await _objection(daemon, _UNKNOWN_IMAGE))
 
 
 def _other_verifiers(daemon: Daemon) -> Verifiers:

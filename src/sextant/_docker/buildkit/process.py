@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import os
-import re
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -29,8 +28,7 @@ _POLL_SECONDS = 0.02
 _LINE_BYTES = 1 << 20
 _FOREIGN_VARIABLES = ("NOTIFY_SOCKET", "LISTEN_", "OTEL_", "JAEGER_", "CONTAINERD_")
 """These are meant for Sextant or for other clients. The proxies' variables pass."""
-_HARMLESS = re.compile("only the default worker can be used|failed to compute blob by overlay differ")
-"""BuildKit warns of these at each start and for each layer."""
+_AT_EACH_START = "only the default worker can be used"
 _LIMITS = ClientLimits(
     # The trailers of a failed build have its whole Dockerfile.
     h2=H2Limits(
@@ -107,7 +105,7 @@ async def _log_output(output: asyncio.StreamReader) -> str:
         text = line.decode(errors="replace").strip()
         if text.startswith("buildkitd: "):
             failure = text.removeprefix("buildkitd: ")
-        logger.log(logging.DEBUG if _HARMLESS.search(text) else logging.INFO, "%s", text)
+        logger.log(logging.DEBUG if _AT_EACH_START in text else logging.INFO, "%s", text)
 
 
 async def _wait_until_ready(process: Process, clock: Clock) -> None:

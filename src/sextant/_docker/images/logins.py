@@ -10,6 +10,7 @@ from sextant.images.remote.auth import Credentials
 from sextant.images.remote.hosts import canonical_host
 
 Target = TypeVar("Target")
+_HUB_ADDRESS = "https://index.docker.io/v1/"
 
 
 class Login(Body):
@@ -37,9 +38,14 @@ def parse_login(header: str) -> Credentials:
 
 
 def parse_logins(header: str) -> dict[str, Credentials]:
-    """Read ``X-Registry-Config``, which has a login for each registry."""
+    """Read ``X-Registry-Config``, which has a login for each registry.
+
+    As in Docker, the entry under a registry's exact address wins. A login through the browser stores two tokens at
+    longer addresses of Docker Hub, which are no passwords.
+    """
     logins = _decode_header(header, dict[str, Login])
-    return {host_of(address): login.credentials for address, login in logins.items()}
+    exact_last = sorted(logins, key=lambda address: address in (_HUB_ADDRESS, host_of(address)))
+    return {host_of(address): logins[address].credentials for address in exact_last}
 
 
 def _decode_header(header: str, target: type[Target]) -> Target:

@@ -105,6 +105,8 @@ def prune(is_all: bool, data_dir: Path) -> int:
     async def work() -> None:
         if is_all:
             NodeImageStore(layout).require_node()
+        if any(layout.runtime.glob("docker/buildkit-*/root")):
+            await _prune_buildkit(layout)
         if layout.build_cache.exists():
             cache = open_build_cache(layout, Access(), lambda line: click.echo(line, err=True))
             async with cache.locked():
@@ -118,6 +120,18 @@ def prune(is_all: bool, data_dir: Path) -> int:
 
     asyncio.run(work())
     return exit_codes.OK
+
+
+async def _prune_buildkit(layout: Layout) -> None:
+    from sextant._docker.access import NoEngineError, call_engine
+
+    try:
+        reply = await call_engine(layout.docker_socket, "POST", "/build/prune", all=1)
+    except NoEngineError:
+        click.echo(f"no node runs in {layout.root}, so BuildKit's cache was not deleted", err=True)
+        return
+    if reply["CachesDeleted"]:
+        click.echo("deleted BuildKit's cache")
 
 
 @contextmanager

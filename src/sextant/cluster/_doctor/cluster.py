@@ -1,10 +1,11 @@
-"""The checks of a data directory's cluster: its proxies, its ranges and its node's self-test."""
+"""The checks of a data directory's cluster: its proxies, its ranges, its node's self-test and its builder."""
 
 import asyncio
 import json
 
 from sextant.cluster import outbound
 from sextant.cluster._doctor import trials
+from sextant.cluster._doctor.builder import check_builder
 from sextant.cluster._doctor.findings import Finding
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -14,7 +15,7 @@ from sextant.foundation._remedies import split_remedy
 
 
 def check_cluster(layout: Layout) -> list[Finding]:
-    return [*_proxies(layout), *_network(layout)]
+    return [*_proxies(layout), *_network(layout), *check_builder(layout)]
 
 
 def _proxies(layout: Layout) -> list[Finding]:

@@ -4,6 +4,8 @@ A record's ``backend`` is the snapshotter's key. Layers that the runtime unpacke
 namespaces share them. What a client made has a random key, so that it cannot pass for another namespace's layer.
 
 The snapshotter mounts a snapshot itself, in whatever way it likes, and the client gets a bind mount of the result.
+Only a view of overlayfs's layers lists them, as in containerd. BuildKit then reads what a step has changed from the top
+layer alone, and need not compare two whole trees.
 """
 
 # ruff: noqa: N802 - the methods bear the names of the RPCs
@@ -17,6 +19,7 @@ from pathlib import Path
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.oci.reference import is_digest
 from sextant.runtime._containerd.collector import Collector
 from sextant.runtime._containerd.filters import matcher
@@ -29,10 +32,12 @@ from sextant.runtime.errors import (
     NotFoundError,
     UnimplementedError,
 )
-from sextant.runtime.image.snapshots import CLIENT_OWNER
+from sextant.runtime.image.snapshots import CLIENT_OWNER, Snapshotter
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
 _PAGE_ITEMS = 100
+_OPTION_BYTES = 4000
+"""The kernel takes one page of mount options."""
 
 
 class Snapshots:
@@ -55,7 +60,8 @@ class Snapshots:
             record = self._get(request, call, request["key"])
             if record["kind"] == "COMMITTED":
                 raise FailedPreconditionError(f"requested snapshot {request['key']} not active or view")
-            return _mounts(self._snapshotter.mount(record["backend"]), record["kind"])
+            root = self._snapshotter.mount(record["backend"])
+            return {"mounts": [self._mount(record["backend"], root, record["kind"])]}
 
     async def Commit(self, request: JSONObject, call: Call) -> JSONObject:
         self._storage.require_owner()
@@ -142,7 +148,31 @@ class Snapshots:
                 storage.add_snapshot(call, info, backend)
         if kind == "ACTIVE":
             storage.daemon.events.publish(call.namespace, "/snapshot/prepare", request)
-        return _mounts(root, kind)
+        return {"mounts": [self._mount(backend, root, kind)]}
+
+    def _mount(self, backend: str, root: Path, kind: str) -> JSONObject:
+        """Describe how a client mounts a snapshot that the snapshotter has mounted at ``root``."""
+        if kind != "VIEW":
+            return _bind(root, "rw")
+        layers = self._layers_below(backend)
+        if len(layers) == 1:
+            return _bind(layers[0], "ro")
+        lower = ":".join(map(str, layers))
+        if not layers or "," in lower or lower.count(":") >= len(layers) or len(os.fsencode(lower)) > _OPTION_BYTES:
+            return _bind(root, "ro")
+        options = ["index=off", *(["userxattr"] if is_in_user_namespace() else []), f"lowerdir={lower}"]
+        return {"type": "overlay", "source": "overlay", "options": options}
+
+    def _layers_below(self, backend: str) -> list[Path]:
+        """Return the directories of a snapshot's parents, the highest first, if they are layers of overlayfs."""
+        snapshotter = self._snapshotter
+        if type(snapshotter) is not Snapshotter or not snapshotter.use_overlay:
+            return []
+        layers = []
+        snapshot = snapshotter.get(backend)
+        while snapshot and (snapshot := snapshotter.get(snapshot.parent)):
+            layers.append(snapshotter.files(snapshot).absolute())
+        return layers
 
     def _prepare(self, key: str, parent: str) -> Path:
         root = self._snapshotter.prepare(key, parent)
@@ -198,6 +228,5 @@ def _new_key() -> str:
     return f"{CLIENT_OWNER}/{uuid.uuid4().hex}"
 
 
-def _mounts(root: Path, kind: str) -> JSONObject:
-    options = ["ro" if kind == "VIEW" else "rw", "rbind"]
-    return {"mounts": [{"type": "bind", "source": str(root.absolute()), "options": options}]}
+def _bind(root: Path, access: str) -> JSONObject:
+    return {"type": "bind", "source": str(root.absolute()), "options": [access, "rbind"]}
