@@ -3,13 +3,18 @@
 A volume's record is written after its claim, and deleted after it. So a crash leaves either an empty claim without a
 record or a record without a claim, and ``load`` removes both. A claim with files gets a new record instead.
 Others may delete a claim. Its volume is then forgotten, and its containers start again once it is created anew.
+
+A move to a project's claim takes several requests. So it is first written into the volume's record, and is resumed from
+there after a failure or a crash. The former claim is deleted last, or else by the next ``load``.
 """
 
 import asyncio
+import contextlib
 import logging
 import secrets
 import stat
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 
 import msgspec
@@ -23,17 +28,23 @@ from sextant._docker.times import SECOND, format_time
 from sextant._docker.volumes import project_claims
 from sextant._docker.volumes.claims import Claims, new_claim_name
 from sextant._docker.volumes.records import VolumeRecords
-from sextant._docker.volumes.volume import ANONYMOUS_LABEL, DRIVER, Volume, validate, validate_driver
+from sextant._docker.volumes.volume import ANONYMOUS_LABEL, DRIVER, Move, Volume, validate, validate_driver
 from sextant.api import _compose_labels as compose
 from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler, last_state
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.client.retries import retrying
+from sextant.foundation._periodic import every
+from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.trees import walk
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
 logger = logging.getLogger("sextant.docker")
+_MOVE_RETRY_SECONDS = 2.0
+_MOVE_WAIT_SECONDS = 15.0
+"""How long the engine's start waits for unfinished moves. They need the controllers, which may not run yet."""
 
 
 class Catalog:
@@ -58,12 +69,22 @@ class Catalog:
             if volume.claim and (volume.extension or volume.claim not in claims):
                 await self._follow_claim(volume)
         for claim in claims.keys() - {volume.claim for volume in self.volumes.values()}:
-            if await asyncio.to_thread(_is_unused, self._claims.directory(claim)):
+            if await self._has_moved(claim) or await asyncio.to_thread(_is_unused, self._claims.directory(claim)):
                 await self._claims.delete(NAMESPACE, claim)
             else:
                 await self._record_again(claim, claims[claim])
         handler = EventHandler(on_update=self._claim_changed, on_delete=lambda old: self._claim_lost(last_state(old)))
         self._daemon.informers.informer(PERSISTENTVOLUMECLAIMS).add_handler(handler)
+        moves = [self._daemon.shield(self._resume_move(name)) for name, one in self.volumes.items() if one.move]
+        with contextlib.suppress(TimeoutError):  # the moves go on
+            async with timeout(self._daemon.clock, _MOVE_WAIT_SECONDS):
+                await asyncio.gather(*moves)
+
+    async def _has_moved(self, claim: str) -> bool:
+        """Whether a claim of the engine has lost its PersistentVolume to a project's volume."""
+        if self._claims.directory(claim) not in self._adopted.values():
+            return False
+        return await self._claims.locate(Volume(claim, 0, claim=claim)) is None  # a project may only share its data
 
     async def _record_again(self, claim: str, former_name: str) -> None:
         name = former_name if former_name and former_name not in self.volumes else claim
@@ -186,14 +207,46 @@ class Catalog:
             old = self.get(name)
             if old.extension or not old.claim:
                 raise ConflictError(f"move {name}: it is a project's already, or has no data of its own")
-            claim = extension.claim or old.claim
+            old.move = old.move or Move(labels, extension)
+            try:
+                return await self._finish_move(old)
+            except Exception:
+                if old.move:
+                    self._daemon.spawn(self._resume_move(name), "move a volume")
+                raise
+
+    async def _finish_move(self, old: Volume) -> Volume:
+        """Carry out a volume's ``move``, which is dropped if the cluster refuses it. This may be repeated."""
+        assert old.move is not None, "it has been asked for"
+        labels, extension = old.move.labels, old.move.extension
+        claim = extension.claim or old.claim
+        await self._records.save(old.name, old)
+        try:
             await self._claims.move(old.claim, claim, extension)
-            moved = msgspec.structs.replace(old, labels=labels, claim=claim, extension=extension, folder="")
-            await self._records.save(name, moved)
-            self._adopted[name] = self.directory(old)
-            self.volumes[name] = moved
-            await self._claims.delete(NAMESPACE, old.claim)
-            return moved
+        except (ConflictError, StatusError) as error:
+            if _is_refusal(error):
+                old.move = None
+                await self._records.save(old.name, old)
+            raise
+        moved = msgspec.structs.replace(old, labels=labels, claim=claim, extension=extension, folder="", move=None)
+        await self._records.save(old.name, moved)
+        self._adopted[old.name] = self.directory(old)
+        self.volumes[old.name] = moved
+        await self._claims.delete(NAMESPACE, old.claim)
+        return moved
+
+    async def _resume_move(self, name: str) -> None:
+        """Try until a volume's move is finished or refused, or the volume is gone."""
+        complaint = f"the volume {name} has not moved to its project's claim"
+        clock = self._daemon.clock
+        async for attempt in every(
+            _MOVE_RETRY_SECONDS, "volume move", clock, logger, first_after=0, complaint=complaint
+        ):
+            with attempt:
+                async with self.locks.hold(name):
+                    if (volume := self.volumes.get(name)) and volume.move:
+                        await self._finish_move(volume)
+                return
 
     async def _require_same_claim(self, volume: Volume, wanted: VolumeExtension) -> None:
         if not volume.claim:
@@ -295,6 +348,12 @@ def _size_of_files(directory: Path) -> int:
     statuses = (entry.status for entry in walk(directory))
     by_inode = {status.st_ino: status.st_size for status in statuses if not stat.S_ISDIR(status.st_mode)}
     return sum(by_inode.values())
+
+
+def _is_refusal(error: ConflictError | StatusError) -> bool:
+    """Whether a move cannot succeed, as when its claim has other data or its namespace is missing."""
+    final_codes = (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.UNPROCESSABLE_ENTITY)
+    return isinstance(error, ConflictError) or error.code in final_codes
 
 
 def _is_unused(directory: Path) -> bool:

@@ -17,6 +17,13 @@ _MAX_NAME_LENGTH = 255
 _BIND_FLAGS = {"bind", "rbind", "ro", "rw", "defaults", "noexec", "nosuid", "nodev"}
 
 
+class Move(msgspec.Struct, frozen=True, rename="camel"):
+    """What a client's volume will have once it is a project's."""
+
+    labels: dict[str, str]
+    extension: VolumeExtension
+
+
 class Volume(msgspec.Struct, rename="camel"):
     """A volume. It has either a ``claim``, or ``options`` that make it a folder of the machine or a tmpfs."""
 
@@ -29,6 +36,8 @@ class Volume(msgspec.Struct, rename="camel"):
     extension: VolumeExtension | None = None
     folder: str = ""
     """If Docker Compose has made it: the project folder from which it was last mounted."""
+    move: Move | None = None
+    """The move to a project that has begun and is not finished."""
 
     def __post_init__(self) -> None:
         if self.labels:
