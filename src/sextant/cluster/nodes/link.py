@@ -17,6 +17,7 @@ from sextant.cluster.nodes.members import FurtherNode
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings
 from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation._periodic import every
+from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel
 from sextant.foundation.programs import output_of
@@ -31,6 +32,7 @@ _TABLE = "ip sextant_nodes"
 _REMOVAL = f"table {_TABLE}\ndelete table {_TABLE}\n"
 _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 _UPLINK = "eth0"
+_MAX_RETRY_SECONDS = 30.0
 
 logger = logging.getLogger("sextant.nodes")
 
@@ -113,15 +115,23 @@ def remove_link() -> None:
 
 async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
     """Keep the link's rules in place until cancelled, since the host's firewall may be reloaded or start later."""
+    async with asyncio.TaskGroup() as group:
+        group.create_task(_keep_table(first, clock))
+        group.create_task(_keep_firewall_open(clock))
+
+
+async def _keep_table(first: ClusterSettings, clock: Clock) -> None:
+    """Write the link's own table again if it was deleted or changed, or if the host has other uplinks."""
     uplinks, check_at = None, 0.0
-    seal = TableSeal(_TABLE)
+    seal, backoff = TableSeal(_TABLE), Backoff(GLANCE_SECONDS, _MAX_RETRY_SECONDS)
     async for attempt in every(
         GLANCE_SECONDS,
         "rules of the nodes' link",
         clock,
         logger,
         first_after=0,
-        complaint="the machine's firewall may keep nodes from each other",
+        retry_after=backoff.next,
+        complaint="the rules of the nodes' link cannot be written",
     ):
         with attempt:
             is_check_due = clock.monotonic() >= check_at
@@ -132,7 +142,16 @@ async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
                 uplinks = current
             if is_check_due:
                 check_at = clock.monotonic() + CHECK_SECONDS
-                await let_through(NODES_LINK)
+            backoff.reset()
+
+
+async def _keep_firewall_open(clock: Clock) -> None:
+    complaint = "the machine's firewall may keep nodes from each other"
+    async for attempt in every(
+        CHECK_SECONDS, "firewall of the nodes' link", clock, logger, first_after=0, complaint=complaint
+    ):
+        with attempt:
+            await let_through(NODES_LINK)
 
 
 def _rules(first: ClusterSettings, uplinks: Sequence[str]) -> str:
