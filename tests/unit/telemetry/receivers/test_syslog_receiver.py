@@ -88,6 +88,25 @@ async def test_new_connections_get_a_renewed_certificate(tmp_path: Path, caplog:
     assert caplog.text.count("the old one stays in use") == 1
 
 
+async def test_a_renewal_that_keeps_failing_leaves_no_socket_open(tmp_path, monkeypatch):
+    async def refuse(_serve, *, sock, **_):
+        given.append(sock)
+        raise OSError("no memory")
+
+    given, clock, file = [], VirtualClock(), tmp_path / "own.pem"
+    old, new = (self_signed(["127.0.0.1"], SystemClock().now(), owner=name, valid=timedelta(1)) for name in "ab")
+    file.write_bytes(b"".join(old))
+    server = StreamServer(settings_for("syslog", clock=clock), "127.0.0.1:0", None, ServerTLS(str(file), str(file)))
+    await server.start()
+    file.write_bytes(b"".join(new))
+    with monkeypatch.context() as patches:
+        patches.setattr(asyncio, "start_server", refuse)
+        await clock.advance(3)
+    await server.stop()
+    assert len(given) > 1
+    assert {sock.fileno() for sock in given} == {-1}
+
+
 async def test_counted_octets() -> None:
     port = free_port()
     config = f"protocol: rfc5424\nenable_octet_counting: true\ntcp: {{listen_address: '127.0.0.1:{port}'}}"

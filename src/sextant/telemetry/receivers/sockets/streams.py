@@ -57,17 +57,19 @@ class StreamServer:
         """
         opened = await self._listener.open(self._tls)
         tls = None if self._tls is None else ReloadingContext(self._tls, self._keep_certificate)
-        await self._accept(opened.sock, None if tls is None else tls.current)
+        await self._accept(await self._new_server(opened.sock, None if tls is None else tls.current))
         if tls is not None and opened.sock is not None:
             self._renewal.spawn(self._renew(opened.sock, tls), name=f"{self._settings.id} certificate")
 
-    async def _accept(self, sock: socket.socket | None, context: ssl.SSLContext | None) -> None:
-        """Accept new connections on ``sock``, in place of the socket that did so before."""
-        previous = self._server
-        self._server = await asyncio.start_server(self._connected, sock=sock, ssl=context, start_serving=False)
+    async def _new_server(self, sock: socket.socket | None, context: ssl.SSLContext | None) -> asyncio.Server:
+        return await asyncio.start_server(self._connected, sock=sock, ssl=context, start_serving=False)
+
+    async def _accept(self, server: asyncio.Server) -> None:
+        """Accept new connections with ``server``, in place of the one that did so before."""
+        previous, self._server = self._server, server
         if previous is not None:
             previous.close()
-        await self._server.start_serving()
+        await server.start_serving()
 
     async def _renew(self, sock: socket.socket, tls: ReloadingContext) -> None:
         context = tls.current
@@ -77,8 +79,14 @@ class StreamServer:
             with attempt:
                 tls.refresh()
                 if tls.current is not context:
-                    sock = sock.dup()  # an asyncio server keeps its context, and closes its socket
-                    await self._accept(sock, tls.current)
+                    duplicate = sock.dup()  # an asyncio server keeps its context, and closes its socket
+                    try:
+                        server = await self._new_server(duplicate, tls.current)
+                    except BaseException:
+                        duplicate.close()
+                        raise
+                    sock = duplicate
+                    await self._accept(server)
                     context = tls.current
 
     def _keep_certificate(self, error: BaseException) -> None:
