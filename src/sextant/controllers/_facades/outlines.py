@@ -1,7 +1,8 @@
 """Reads a Compose service's outline from the objects that ``sextant compose`` has made. No I/O."""
 
+import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -10,7 +11,6 @@ from sextant.api._projects import DEPENDS_ON_ANNOTATION
 from sextant.api.docker_annotations import annotation
 from sextant.foundation.jsonio import JSONObject
 
-_FLAT_OBJECT = re.compile(r"\{[^{}]*\}")
 _JOB_MODE = re.compile(r'"mode":"\w+-job"')
 
 
@@ -25,9 +25,20 @@ def written_outline(service: JSONObject) -> Outline | None:
 def inferred_outline(definition: JSONObject) -> Outline:
     """Return what the ConfigMap with a service's settings tells. Its values are JSON whose end may be cut off."""
     settings = definition.get("data") or {}
-    entries = map(msgspec.json.decode, _FLAT_OBJECT.findall(settings.get("ports", "")))
+    entries = _whole_objects(settings.get("ports", ""))
     is_job = bool(_JOB_MODE.search(settings.get("deploy", "")))
     return Outline(settings.get("image") or settings["image-id"], is_job, published_ports(entries))
+
+
+def _whole_objects(text: str) -> Iterator[JSONObject]:
+    """Yield the objects of a JSON list, up to the one at which the text is cut off."""
+    decoder, end = json.JSONDecoder(), 0
+    while (start := text.find("{", end)) >= 0:
+        try:
+            entry, end = decoder.raw_decode(text, start)
+        except json.JSONDecodeError:
+            return
+        yield entry
 
 
 def awaited_to_complete(services: Iterable[JSONObject]) -> set[str]:
