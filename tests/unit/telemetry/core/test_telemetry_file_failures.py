@@ -61,3 +61,17 @@ def test_a_file_that_was_deleted_is_begun_anew_at_the_rotation(tmp_path):
     file.write(b"next")
     file.close()
     assert (tmp_path / "out").read_bytes() == b"next"
+
+
+def test_a_backup_that_cannot_be_deleted_costs_no_record_and_spares_no_other(tmp_path, caplog):
+    stuck, older = tmp_path / "out-2001-01-01T00-00-00.000", tmp_path / "out-2000-01-01T00-00-00.000"
+    stuck.mkdir()
+    older.touch()
+    rotation = RotationConfig(max_megabytes=1, max_backups=1)
+    file = RotatingFile(tmp_path / "out", rotation, VirtualClock().now, appends=False)
+    file.write(MEGABYTE)
+    file.write(b"next")
+    file.close()
+    assert (tmp_path / "out").read_bytes() == b"next"
+    assert not older.exists()
+    assert stuck.name in caplog.text

@@ -1,6 +1,7 @@
 """File rotation by size."""
 
 import contextlib
+import logging
 import os
 import re
 from collections.abc import Callable
@@ -12,6 +13,8 @@ from sextant.telemetry.exporters.file.config import RotationConfig
 
 _STAMP: Final = "%Y-%m-%dT%H-%M-%S.%f"
 _BUFFER: Final = 256 * 1024
+
+logger = logging.getLogger("sextant.telemetry")
 
 
 class RotatingFile:
@@ -67,4 +70,7 @@ class RotatingFile:
         limit = (moment - timedelta(days=rotation.max_days)).strftime(_STAMP)[:-3] if rotation.max_days else ""
         for number, (stamp, file) in enumerate(found):
             if (rotation.max_backups and number >= rotation.max_backups) or stamp < limit:
-                file.unlink()
+                try:
+                    file.unlink(missing_ok=True)
+                except OSError as error:  # the record that has caused the rotation must still be written
+                    logger.warning("an old file of the file exporter cannot be deleted: %s", error)
