@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.convergence.anonymous import anonymous_volumes
-from sextant._compose.convergence.stopping import remove_containers
+from sextant._compose.convergence.stopping import remove_container, remove_containers
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
-from sextant._compose.engine.project import Container, Project, place_of
+from sextant._compose.engine.project import Container, Project, list_containers, place_of
 from sextant._compose.engine.volumes import claim_of
 
 
@@ -31,6 +31,13 @@ def handle_orphans(project: Project, containers: Sequence[Container], flags: Sim
             "renamed this service in your compose file, you can run this command with the --remove-orphans flag to "
             "clean it up."
         )
+
+
+def remove_failed_hooks(project: Project, services: Collection[str]) -> None:
+    """Remove the containers that Docker Compose keeps after a failed ``pre_start``. They hold networks and volumes."""
+    for container in list_containers(project.engine, f"{labels.PROJECT}={project.name}"):
+        if labels.HOOK in container.labels and container.service in services and not container.is_active:
+            remove_container(project, container)
 
 
 def release_anonymous_volumes(project: Project, removed: Sequence[Container], *, deletes: bool) -> None:

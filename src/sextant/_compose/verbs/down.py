@@ -6,6 +6,7 @@ from sextant._compose.convergence.networks import remove_networks
 from sextant._compose.convergence.removal import (
     release_anonymous_volumes,
     remove_dataless_volumes,
+    remove_failed_hooks,
     remove_volumes_of_docker_compose,
     takes_orphans,
 )
@@ -56,6 +57,7 @@ def _is_removed(project: Project, container: Container, flags: SimpleNamespace) 
 
 
 def _remove_from_engine(project: Project, containers: list[Container], flags: SimpleNamespace) -> None:
+    remove_failed_hooks(project, {one.service for one in containers})
     remove_containers(project, containers, flags.timeout, with_volumes=flags.volumes)
     remove_networks(project)
     remove_dataless_volumes(project, with_tmpfs=flags.volumes)

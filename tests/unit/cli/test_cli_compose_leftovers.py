@@ -1,0 +1,38 @@
+"""What a project makes of the containers that Docker Compose has left."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+from sextant._compose import labels
+from sextant._compose.engine.project import Project
+from sextant._compose.verbs import down
+
+
+def summary(name, own_labels, state="exited", volume="other"):
+    return {
+        "Id": name, "Names": [f"/{name}"], "Image": "app", "ImageID": "sha256:1", "State": state,
+        "Labels": {labels.PROJECT: "shop", labels.SERVICE: "db", **own_labels}, "Mounts": [{"Name": volume}],
+    }  # fmt: skip
+
+
+def replica(name, folder, volume="other"):
+    own_labels = {labels.WORKING_DIR: str(folder), labels.CONFIG_HASH: "1", labels.NUMBER: "1"}
+    return summary(name, own_labels, volume=volume)
+
+
+def project_in(folder, containers):
+    data = {"Name": "data", "Sextant": {"Project": "shop", "Namespace": "default", "External": False}}
+    replies = {"/containers/json": containers, "/volumes": {"Volumes": [data]}, "/networks": []}
+    project = Project.__new__(Project)
+    project.name, project.place, project.folder, project.definition = "shop", ("shop", "default"), folder, None
+    project.choice, project.output = SimpleNamespace(name=""), Mock()
+    project.engine = Mock(get=Mock(side_effect=lambda path, *_: replies[path]))
+    return project
+
+
+def test_down_removes_the_container_of_a_failed_pre_start_hook(tmp_path):
+    hook = {"com.docker.compose.hook": "pre_start"}
+    others = [summary("busy", hook, "running"), summary("of-web", hook | {labels.SERVICE: "web"}), summary("bare", {})]
+    project = project_in(tmp_path, [replica("db", tmp_path), summary("failed", hook), *others])
+    down._remove_from_engine(project, project.containers(all=True), SimpleNamespace(timeout=None, volumes=False))
+    assert [call.args[0] for call in project.engine.delete.call_args_list] == ["/containers/failed", "/containers/db"]
