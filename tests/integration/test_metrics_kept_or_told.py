@@ -8,6 +8,8 @@ import pytest
 
 from sextant.metrics.remote.compression import pack
 from sextant.metrics.web._federation.encoders import Sample, TextEncoder, format_float
+from sextant.metrics.web.result_json import histogram_document
+from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.prompb import V1, V2
 from tests.support.clusters import until
 from tests.support.metrics_servers import CLOCK, OURS, TEXT, exposing, job, server
@@ -86,3 +88,9 @@ def test_a_failed_scrape_counts_the_samples_before_its_fault(program, path):
     until(lambda: program.query(query), 120)
     counts = {found["metric"]["__name__"]: found["value"][1] for found in program.query(query)}
     assert counts == {"scrape_samples_scraped": "2", "scrape_samples_post_metric_relabeling": "1"}
+
+
+def test_a_zero_threshold_of_minus_zero_does_not_change_how_other_histograms_are_shown():
+    histograms = [Histogram(count=1.0, sum=0.0, schema=7, zero_count=1.0, zero_threshold=zero) for zero in (-0.0, 0.0)]
+    _, usual = map(histogram_document, histograms)
+    assert usual["buckets"] == [[3, "-0", "0", "1"]]

@@ -30,6 +30,7 @@ _PROMETHEUS_FLAGS = (
     "--web.enable-otlp-receiver",
     "--web.enable-remote-write-receiver",
     "--enable-feature=exemplar-storage",
+    "--query.lookback-delta=1h",  # so that /federate still has all series after a long round
     *(f"--web.remote-write-receiver.accepted-protobuf-messages={name}" for name in _WRITE_MESSAGES),
 )
 _OTLP_SETTINGS = {
@@ -177,7 +178,10 @@ def _federation_error(ours, data):
             scraped = [one for one in _data(reader, "targets")["activeTargets"] if one["health"] != "unknown"]
             return [one["lastError"] for one in scraped if "deadline" not in one["lastError"]]
 
-        return until(errors, 120)[0]
+        error = until(errors, 120)[0]
+        if not error:
+            until(lambda: reader.query("written"), 120)
+        return error
 
 
 def _play_on_metrics_servers(findings, name, programs, rng, count):

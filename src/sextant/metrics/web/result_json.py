@@ -75,6 +75,8 @@ def _table_texts(table: HistogramTable) -> list[str]:
 @lru_cache(maxsize=32)
 def _prefixes(schema: BucketSchema, positive: tuple[int, ...], negative: tuple[int, ...]) -> Objects:
     """Return the text before the count, the sum, and each bucket's count. A bucket's begins by closing another."""
+    # The cache takes -0 for 0, so one histogram's -0 must not get into the text of others. Adding 0 removes the sign.
+    schema = BucketSchema(schema.schema, schema.zero_threshold + 0.0, tuple(one + 0.0 for one in schema.custom_values))
     ones = np.ones((1, FIRST_BUCKET + len(positive) + len(negative)))
     (model,) = HistogramTable(schema, positive, negative, ones, np.zeros(1, np.uint8)).histograms()
     buckets = [
