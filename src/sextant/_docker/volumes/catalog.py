@@ -211,7 +211,7 @@ class Catalog:
             try:
                 return await self._finish_move(old)
             except Exception:
-                if old.move:
+                if old.move is not None:
                     self._daemon.spawn(self._resume_move(name), "move a volume")
                 raise
 
