@@ -3,9 +3,12 @@
 ``python -m tests.support.ownership`` plays further sequences, and replays one that has failed.
 """
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
-from tests.support.clusters import needs_node
+from tests.support.clusters import needs_node, until
 from tests.support.effort import scaled
 from tests.support.ownership.machine import COMMITS, CURRENT, Releases, open_folder
 from tests.support.ownership.sequence import Setup, new_sequence
@@ -32,6 +35,33 @@ def test_a_short_round(releases, tmp_path):
     with new_sequence(Setup(), releases, tmp_path) as sequence:
         for step in SHORT_ROUND.split():
             sequence.play(step)
+
+
+@pytest.mark.long
+def test_status_and_why_name_the_service_that_a_full_disk_keeps_down(releases, tmp_path):
+    with new_sequence(Setup(), releases, tmp_path) as sequence, ThreadPoolExecutor() as pool:
+        machine, is_over = sequence.machine, threading.Event()
+
+        def keep_full():
+            while not is_over.wait(0.01):
+                machine.fill_disk()
+
+        def is_named():
+            status, why = machine.sextant("status"), machine.sextant("why")
+            named = "shop-db-1 cannot start, and keeps trying"
+            return named in status.err and why.code == 1 and named in why.out and "is full" in why.out
+
+        sequence.play("sextant-up")
+        filling = pool.submit(keep_full)
+        try:
+            until(lambda: "is full" in machine.sextant("status").out)
+            sequence.kill_service()
+            until(is_named, 180)
+        finally:
+            is_over.set()
+        filling.result()
+        machine.free_disk()
+        until(lambda: "running" in machine.sextant("compose", "ps", "db", "--format", "{{.State}}").out, 180)
 
 
 def play_random_steps(setup, seed, releases, logs):

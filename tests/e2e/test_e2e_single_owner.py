@@ -1,6 +1,7 @@
 """A service does not start on data that another owner's copy of it writes, whatever starts it."""
 
 import os
+import re
 import sys
 import uuid
 
@@ -10,10 +11,12 @@ from tests.e2e.test_e2e_compose_verbs import Compose
 from tests.support.clusters import needs_node, until
 from tests.support.docker.engines import docker, rootless_docker  # noqa: F401 - fixtures
 from tests.support.docker.images import IMAGE
+from tests.support.peers import peer
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("single-owner"), pytest.mark.timeout(900)]
 
 WRITER = "trap exit TERM; echo started >>/data/starts; sleep inf & wait"
+SLEEPER = {"image": IMAGE, "command": ["sleep", "inf"], "init": True}
 WORKLOADS = "SEXTANT_COMPOSE_KUBERNETES=1"
 
 
@@ -111,6 +114,36 @@ def test_dev_takes_over_the_project_of_a_moved_folder(engine, compose):
     assert engine.cli("ps -aq").lines == []
 
 
+def test_a_namesake_deletes_the_volumes_of_a_folder_that_has_gone_only_by_name(engine, compose):
+    compose.define(top={"volumes": {"data": {}}}, db=SLEEPER | {"volumes": ["data:/data"]}, web=SLEEPER)
+    compose("up -d")
+    compose("down -t0")
+    gone = compose.folder.rename(f"{compose.folder}-unmounted")
+    namesake = Compose(engine.cluster, gone.with_name(f"other-{compose.name}") / compose.name)
+    namesake.define(top={"volumes": {"data": {}}}, db=SLEEPER | {"volumes": ["data:/data"]})
+    try:
+        assert f"the project that was in {compose.folder}" in namesake("down -v", code=1).err
+        assert f"{compose.name}_data" in engine.cli("volume ls -q").lines
+        namesake(f"-p {compose.name} down -v")
+        assert f"{compose.name}_data" not in engine.cli("volume ls -q").lines
+    finally:
+        gone.rename(compose.folder)
+
+
+def test_running_containers_outlast_an_up_of_the_workloads_that_fails(engine, compose):
+    compose("up -d", WORKLOADS)
+    compose("stop")
+    docker_compose = ["env", f"--chdir={compose.folder}", peer("docker-compose"), "up", "-d"]
+    assert engine.cluster.run(docker_compose, env=engine.variables).code == 0
+    file = (compose.folder / "compose.yaml").read_text()
+    (compose.folder / "compose.yaml").write_text(file.replace(IMAGE, "missing:1"))
+    compose("up -d", code=1)
+    assert len(engine.cli("ps -q").lines) == 1
+    (compose.folder / "compose.yaml").write_text(file)
+    compose("up -d")
+    assert (engine.cli("ps -aq").lines, compose.states()) == ([], {"db": "running"})
+
+
 @pytest.mark.parametrize("verb", ["up -d", "stop", "down"])
 def test_the_workloads_of_a_restored_snapshot_are_the_project(engine, compose, verb):
     cluster = engine.cluster
@@ -129,11 +162,15 @@ def test_the_workloads_of_a_restored_snapshot_are_the_project(engine, compose, v
     assert starts(compose) == ["started"] * 3
 
 
-def test_the_note_names_the_one_off_that_keeps_a_project_on_workloads(compose):
+def test_the_note_names_what_keeps_a_project_on_workloads(compose):
     compose("up -d", WORKLOADS)
     compose("run -d --name left db sleep inf")
     compose("down -t0")
-    assert "a container of 'run' is left: left. 'down --remove-orphans'" in compose("up -d").err
-    compose("down -t0 --remove-orphans")
+    assert "A plain 'down' leaves left" in compose("up -d").err
+    compose.define(db=SLEEPER, tools=SLEEPER | {"profiles": ["debug"]})
+    compose("up -d tools")
+    note = compose("up -d").err
+    assert "A plain 'down' leaves tools, left" in note
+    compose(re.search("workloads: '(.*?)', then", note)[1] + " -t0")
     compose("up -d")
     assert compose("top").code == 0  # which workloads lack

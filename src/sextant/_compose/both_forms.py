@@ -38,5 +38,4 @@ def set_containers_aside(project: Project) -> None:
     from sextant._compose.convergence.handover import hand_over
 
     assert project.place is not None, "it has workloads"
-    project.output.warn("this project has both workloads and containers: the containers are removed, and volumes stay")
     asyncio.run(hand_over(project.layout, project.place, keeps_files=True))

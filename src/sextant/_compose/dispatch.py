@@ -102,7 +102,13 @@ def run_handler(path: str, settings: SimpleNamespace, flags: SimpleNamespace) ->
 def _route(verb: str, project: Project, flags: SimpleNamespace) -> int:
     route = _ROUTES[verb]
     watches = getattr(flags, "watch", False)
-    if not (route.containers and _runs_on_engine(project, route, flags)):
+    is_on_engine = bool(route.containers) and _runs_on_engine(project, route, flags)
+    if route.ends and project.former_folder and getattr(flags, "volumes", False):
+        raise RefusalError(
+            "nothing is removed, as the volumes may be those of another project with this name\n"
+            f"to delete them, name the project: sextant compose -p {project.name} {verb} -v"
+        )
+    if not is_on_engine:
         return _run_on_workloads(verb, project, flags)
     if workloads := workloads_beside_containers(project):
         return _run_on_both_forms(verb, project, flags, workloads)
@@ -129,8 +135,7 @@ def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, work
             named = flags.services or project.definition.services
             if others := [name for name in sorted(running) if name not in named and project.definition.has(name)]:
                 flags = SimpleNamespace(**vars(flags) | {"services": [*named, *others]})
-        set_containers_aside(project)
-        return _run_on_workloads(verb, project, flags)
+        return _run_in_place_of_containers(verb, project, flags, are_running=bool(running))
     if route.ends:
         without_deletions = SimpleNamespace(**vars(flags) | {"volumes": False, "rmi": ""})  # containers still use those
         return _run_on_workloads(verb, project, without_deletions) or _run_on_containers(verb, project, flags)
@@ -141,6 +146,21 @@ def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, work
         )
         return _run_on_containers(verb, project, flags)
     return _run_on_workloads(verb, project, flags)
+
+
+def _run_in_place_of_containers(verb: str, project: Project, flags: SimpleNamespace, *, are_running: bool) -> int:
+    """Run a verb on the workloads, and remove the containers. Running ones stay until the builds have succeeded."""
+    from sextant._compose.convergence.handover import hand_over
+
+    project.output.warn("this project has both workloads and containers: the containers are removed, and volumes stay")
+    if are_running:
+        project.settings.hand_over = hand_over
+    else:
+        set_containers_aside(project)
+    code = _run_on_workloads(verb, project, flags)
+    if are_running and code == exit_codes.OK:  # workloads that were up to date have needed no deployment
+        set_containers_aside(project)
+    return code
 
 
 def _run_on_workloads(verb: str, project: Project, flags: SimpleNamespace) -> int:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from sextant._compose.definition import Choice, Definition
 from sextant.api._projects import resource_name
-from sextant.dev._deploying.records import Record, path_text
+from sextant.dev._deploying.records import Record, path_text, require_one_origin
 from sextant.dev.errors import DevError
 
 
@@ -30,7 +30,8 @@ def find_record(records: Sequence[Record], definition: Definition, choice: Choic
     own = own or [record for record in records if record.folder in folders and _has_volumes(record, definition)]
     if not (own or choice.name):
         moved = (record for record in namesakes if record.was_moved(set(map(resource_name, definition.services))))
-        own = [replace(record, folder=path_text(definition.directory)) for record in moved]
+        own = [replace(one, folder=path_text(definition.directory), former_folder=one.folder) for one in moved]
+        require_one_origin(own)
     if own or not choice.name:
         return min(own, key=lambda record: (record.instead_of or record.namespace) != "default", default=None)
     if namesakes[1:]:

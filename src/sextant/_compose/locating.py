@@ -22,6 +22,7 @@ def locate(project: Project, services: Collection[str], *, creates: bool, wakes:
             return
         session.output.is_quiet = True  # a verb on workloads opens a session of its own
         await session.find(services, creates=creates, wakes=wakes, runs=creates)
+        project.former_folder = session.record.former_folder if session.record else ""
         if creates and session.definition:  # its form depends on what it had before
             from sextant._compose.convergence.cluster.records import adopt_if_moved
 
@@ -35,6 +36,8 @@ def locate(project: Project, services: Collection[str], *, creates: bool, wakes:
 
     if run_verb(look_up, project.settings, SimpleNamespace()) == exit_codes.INTERRUPTED:
         raise KeyboardInterrupt
+    if project.former_folder:
+        project.output.progress(f"note: this is taken for the project that was in {project.former_folder}")
     if not (has_engine and _belongs_on_engine(project, services, creates=creates, has_workloads=has_workloads)):
         return False
     if project.choice.default_name:

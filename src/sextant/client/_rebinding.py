@@ -9,14 +9,18 @@ from sextant.foundation.jsonio import JSONObject
 _BINDING_SECONDS = 60
 
 
-async def rebind(client: RestClient, claim: JSONObject, failure: Exception) -> None:
+async def rebind(client: RestClient, claim: JSONObject, failure: Exception, *, keeps_policy: bool = False) -> None:
     """Bind the volume that a new claim names to that claim, with which its data is then deleted. It may be repeated.
+
+    If the volume's policy is ``Retain`` and ``keeps_policy`` is set, it stays so, and the data outlasts the claim.
 
     A node deletes the data of a volume whose phase is ``Released`` and whose policy is ``Delete``, and the phase lags
     behind the claim. So the policy is ``Retain`` until the phase is ``Bound``. If that takes too long, this raises
     ``failure``.
     """
     name = claim["spec"]["volumeName"]
+    before = await client.get(PERSISTENTVOLUMES, name)
+    policy = before["spec"]["persistentVolumeReclaimPolicy"] if keeps_policy else "Delete"
     holder = {"namespace": meta.namespace(claim), "name": meta.name(claim), "uid": meta.uid(claim)}
     spec = {"claimRef": holder | {"resourceVersion": None}, "persistentVolumeReclaimPolicy": "Retain"}
     volume = await client.patch(PERSISTENTVOLUMES, name, {"spec": spec})
@@ -24,4 +28,4 @@ async def rebind(client: RestClient, claim: JSONObject, failure: Exception) -> N
     while (volume.get("status") or {}).get("phase") != "Bound":
         await patience.sleep_or_raise(failure)
         volume = await client.get(PERSISTENTVOLUMES, name)
-    await client.patch(PERSISTENTVOLUMES, name, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    await client.patch(PERSISTENTVOLUMES, name, {"spec": {"persistentVolumeReclaimPolicy": policy}})

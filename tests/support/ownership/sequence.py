@@ -72,7 +72,7 @@ class Sequence:
             "kill-node": partial(self._kill_system, "node"),
             "kill-supervisor": partial(self._kill_system, "supervisor"),
             "kill-monitor": self._kill_monitor,
-            "kill-service": self._kill_service,
+            "kill-service": self.kill_service,
             "reboot": self._reboot,
             "full-disk": partial(self._fill_disk, with_crash=False),
             "crash-on-full-disk": partial(self._fill_disk, with_crash=True),
@@ -374,7 +374,7 @@ class Sequence:
         service = SERVICES[len(self.taken) % 2]
         return next(writer for writer in self._writers if writer.service == service)
 
-    def _kill_service(self) -> None:
+    def kill_service(self) -> None:
         self.machine.kill(self._victim().pid)
 
     def _kill_monitor(self) -> None:
@@ -392,7 +392,7 @@ class Sequence:
         """Keep the disk full for a while, as the cluster gives up a reserve when it notices."""
         self.machine.fill_disk()
         if with_crash:
-            self._kill_service()
+            self.kill_service()
         end = _CLOCK.monotonic() + FULL_DISK_SECONDS
         while _CLOCK.monotonic() < end:
             self.machine.fill_disk()

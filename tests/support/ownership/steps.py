@@ -44,7 +44,7 @@ WEIGHTS = {
 }
 CRASHES = {"kill-monitor", "kill-service", "crash-on-full-disk"}
 # As in Docker, a service cannot start again while its bind mounts name a folder that has gone.
-AFTER_A_MOVE = {"sextant-up", "sextant-down", "sextant-down-v", "docker-up", "docker-down", "dev", "to-workloads"}
+AFTER_A_MOVE = {"sextant-up", "sextant-down", "docker-up", "docker-down", "dev", "to-workloads"}
 WRONG_IN_OLD_RELEASES = {"move", "to-containers", "restore-first-snapshot", "restore-last-snapshot", "restore-backup"}
 WRONG_IN_OLD_RELEASES |= {"crash-on-full-disk", "full-disk"}
 

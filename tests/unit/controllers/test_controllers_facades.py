@@ -237,6 +237,18 @@ async def test_a_deleted_facade_comes_back_and_takes_no_pod_along(shop, monkeypa
     assert not meta.deletion_timestamp(await shop.client.get(r.PODS, pod, shop.namespace))
 
 
+async def test_a_service_that_has_lost_its_containers_has_no_facades_until_it_gets_one(shop, monkeypatch):
+    monkeypatch.setattr(controller, "_PODLESS_SECONDS", 0.2)
+    await shop.announce()
+    await shop.run("migrate", "Succeeded", status="exited")
+    pod = await shop.run("web", "Running", status="running")
+    await shop.has(ALL)
+    await shop.client.delete(r.PODS, pod, shop.namespace, options=DeleteOptions(grace_seconds=0))
+    await shop.has({"Job/migrate"})
+    await shop.run("web", "Running", status="running")
+    await shop.has(ALL)
+
+
 async def test_the_users_own_deployment_stays(shop):
     own = await shop.client.create(r.DEPLOYMENTS, own_deployment(shop.namespace))
     await shop.announce()

@@ -9,7 +9,7 @@ from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.convergence.cluster.storage import storage_obstacle
 from sextant._compose.workloads.session import Session
 from sextant.api._containers import DROPPED_ANNOTATION
-from sextant.api._projects import PROJECT_LABEL
+from sextant.api._projects import PROJECT_LABEL, State
 from sextant.api.docker_annotations import SHARED_NETWORK
 from sextant.apimachinery import meta
 from sextant.client.resources import SERVICES
@@ -24,21 +24,23 @@ async def uses_workloads(session: Session, *, has_workloads: bool) -> bool:
     if obstacle := _oversized_service(session) or await storage_obstacle(session):
         session.output.progress(f"note: this project runs as Kubernetes workloads, as {obstacle}")
         return True
-    if has_workloads and not await session.all_services():
-        names = ", ".join(one.name for one in await session.one_offs())
-        session.output.progress(
-            f"note: this project runs as Kubernetes workloads, as a container of 'run' is left: {names}. "
-            "'down --remove-orphans', then 'up', moves it to containers with its data"
-        )
-        return True
     if has_workloads:
-        session.output.progress(
-            "note: this project runs as Kubernetes workloads: 'down', then 'up', moves it to containers with its data"
-        )
+        session.output.progress(f"note: this project runs as Kubernetes workloads: {await _way_to_containers(session)}")
         return True
     if neighbour := await _neighbour_with_workloads(session):
         session.output.progress(f"note: this project runs as Kubernetes workloads, like {neighbour} on its network")
     return bool(neighbour)
+
+
+async def _way_to_containers(session: Session) -> str:
+    """Say which commands move a project. A plain ``down`` leaves one-offs, orphans and the services of profiles."""
+    services = await session.all_services()
+    left = [service.name for service in services if not session.is_chosen(service.name, ())]
+    left += [one.name for one in await session.one_offs() if one.replica.state is not State.EXITED]
+    if not left:
+        return "'down', then 'up', moves it to containers with its data"
+    command = '--profile "*" down --remove-orphans'
+    return f"'{command}', then 'up', moves it to containers with its data. A plain 'down' leaves {', '.join(left)}"
 
 
 def _oversized_service(session: Session) -> str:

@@ -6,7 +6,7 @@ The files outside them are set aside, and no container is removed until all of t
 
 import asyncio
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from sextant._compose import labels
 from sextant._compose.definition import Choice, Definition, load_definition
 from sextant._compose.engine.client import NOT_FOUND, EngineError
-from sextant._compose.engine.project import Container, Place, Project, list_containers
+from sextant._compose.engine.project import Container, Place, Project, list_containers, place_of
 from sextant._compose.engine.threads import in_parallel
 from sextant._compose.engine.volumes import mounted
 from sextant._docker.access import wait_for_engine
@@ -78,11 +78,22 @@ def _take_down(project: Project, containers: list[Container], *, keeps_files: bo
         for container in containers:
             _keep_files(project, container)
     adopt_volumes(project, mounted(containers))
+    _warn_of_unadopted(project, mounted(containers))
     in_parallel(partial(remove_container, project), containers)
     remove_networks(project)
     remove_dataless_volumes(project, with_tmpfs=True)
     withdraw(project)
     in_session(wait_for_pods)(project, containers)
+
+
+def _warn_of_unadopted(project: Project, names: Collection[str]) -> None:
+    """Name the volumes of Docker Compose that the workloads will not get, as their claims have other data."""
+    for volume in project.volumes():
+        if volume["Name"] in names and not (place_of(volume) or volume["Options"]):
+            project.output.warn(
+                f"the volume {volume['Name']} may exist twice. The workloads use the project's claim, and "
+                f"what Docker Compose's containers wrote stays in {volume['Mountpoint']}"
+            )
 
 
 def _keep_files(project: Project, container: Container) -> None:

@@ -110,6 +110,8 @@ class Project(Context):
         self.engine = Engine(self.layout.docker_socket)
         self.name = ""
         self.place: Place | None = None
+        self.former_folder = ""
+        """The folder that its record names, if that has gone and this folder's project is like it."""
 
     def is_home(self, folder: str) -> bool:
         """Whether what Docker Compose has made in ``folder``, under the project's name, is this project's.

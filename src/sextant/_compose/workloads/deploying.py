@@ -162,7 +162,8 @@ async def _run_pipeline(
     options = service_options(session, lambda: definition, names)
     async with placed(session, options) as (target, cache):
         await _build_contexts(session, options, target, cache, how)
-        pipeline = ServicePipeline(options, target, session.client, cache, how, session.output.event)
+        event, hand_over = session.output.event, getattr(session.settings, "hand_over", None)
+        pipeline = ServicePipeline(options, target, session.client, cache, how, event, hand_over=hand_over)
         await pipeline.clean_up(await pipeline.run())
     return pipeline
 

@@ -1,8 +1,11 @@
-"""Routes that only ``sextant compose`` calls. The engine's open connection answers sooner than a new client could."""
+"""Routes that only Sextant's own commands call."""
 
 import asyncio
 
+import orjson
+
 from sextant._docker.api.calls import Call, Routes, json_reply
+from sextant._docker.containers.states import encode_state
 from sextant.api._project_names import PROJECT_LABEL
 from sextant.apimachinery import meta
 from sextant.client._projects import WORKLOAD_TYPES
@@ -14,7 +17,10 @@ ROUTES = Routes()
 
 @ROUTES.on("GET", "/sextant/workloads")
 async def list_workloads(call: Call) -> Response:
-    """Name the Kubernetes workloads of a ``project`` in a ``namespace``, as in ``deployment/db``."""
+    """Name the Kubernetes workloads of a ``project`` in a ``namespace``, as in ``deployment/db``.
+
+    The engine's open connection answers sooner than a new client could.
+    """
     client, namespace = call.engine.daemon.client, call.text("namespace")
     selection = Selection(labels=f"{PROJECT_LABEL}={call.text('project')}")
     lists = await asyncio.gather(*(client.list(one, namespace, selection=selection) for one in WORKLOAD_TYPES.values()))
@@ -22,3 +28,14 @@ async def list_workloads(call: Call) -> Response:
     for kind, listed in zip(WORKLOAD_TYPES, lists, strict=True):
         names += [f"{kind.lower()}/{meta.name(workload)}" for workload in listed["items"] or ()]
     return json_reply(names)
+
+
+@ROUTES.on("GET", "/sextant/hindered")
+async def list_hindered(call: Call) -> Response:
+    """Return the ``ContainerState`` of each container that retries a failed restart, or awaits a port's address."""
+    networks, states = call.engine.networks, []
+    for container in call.engine.store.all():
+        is_retrying = container.state.status == "restarting" and container.state.error
+        if is_retrying or networks.awaited_addresses(container):
+            states.append(orjson.loads(encode_state(container, networks)))
+    return json_reply(states)

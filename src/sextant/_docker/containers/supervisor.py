@@ -27,6 +27,7 @@ from sextant._docker.model.signals import parse_signal
 from sextant._docker.store.files import describe_missing_image
 from sextant._docker.store.service import Run
 from sextant._docker.times import SECOND
+from sextant._docker.volumes.mounting import MissingSubpathError
 from sextant.client.retries import retrying
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
@@ -189,15 +190,19 @@ class Supervisor:
                 try:
                     await require_no_workload(self._daemon, container)
                     await self._launch(container, delay)
-                except _FINAL_ERRORS as error:
-                    logger.warning("container %s is not restarted: %s", container.name, error)
-                    container.state.error = one_sentence(error)
-                    await self._cancel_restart(container)
                 except Exception as error:  # noqa: BLE001 - the container's state has it too
-                    delay = restarts.delay_after_failed_start(delay)
-                    container.state.error = reason = one_sentence(error)
-                    logger.warning("container %s is tried again in %g s: %s", container.name, delay, reason)
-                    self._daemon.spawn(self._restart_after(container, delay, exited_at), "restart a container")
+                    await self._follow_failed_restart(container, error, delay)
+
+    async def _follow_failed_restart(self, container: Container, error: Exception, previous_delay: float) -> None:
+        state = container.state
+        state.error = one_sentence(error)
+        if isinstance(error, _FINAL_ERRORS) and not isinstance(error, MissingSubpathError):
+            logger.warning("container %s is not restarted: %s", container.name, state.error)
+            await self._cancel_restart(container)
+            return
+        delay = restarts.delay_after_failed_start(previous_delay)
+        logger.warning("container %s is tried again in %g s: %s", container.name, delay, state.error)
+        self._daemon.spawn(self._restart_after(container, delay, state.finished_at), "restart a container")
 
     async def _cancel_restart(self, container: Container) -> None:
         container.state.status = "exited"

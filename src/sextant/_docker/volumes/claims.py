@@ -135,7 +135,7 @@ class Claims:
         if new["spec"].get("volumeName") != volume_name:
             raise ConflictError(f"the claim {namespace}/{name} has other data")
         await self._apply(name, extension)
-        await rebind(self._client, new, _not_bound(namespace, name))
+        await rebind(self._client, new, _not_bound(namespace, name), keeps_policy=True)
         for twin in await self._twins(old):
             patch = {"metadata": {"labels": {TWIN_OF: meta.uid(new)}}}
             await self._client.patch(PERSISTENTVOLUMECLAIMS, meta.name(twin), patch, meta.namespace(twin))

@@ -22,6 +22,10 @@ from sextant.runtime.unpack.inroot import resolve_in_root
 _RESTRICTIONS = frozenset({"ro", "nosuid", "nodev", "noexec"})
 
 
+class MissingSubpathError(NotFoundError):
+    """A volume lacks the path that a container mounts. Another container may yet make it."""
+
+
 def oci_bind(source: Path, destination: str, options: BindOptions, flags: set[str], host: HostFeatures) -> JSONObject:
     """Return the OCI mount of a resolved path, with those ``flags`` that restrict it."""
     propagation = options.propagation or "rprivate"
@@ -51,7 +55,7 @@ def find_subpath(directory: Path, path: str) -> Path:
     try:
         descriptor = subpath.open_beneath(directory, os.path.normpath(path), create=False)
     except subpath.SubPathError as error:
-        raise NotFoundError(f"cannot access path {directory / path}: {error}") from error
+        raise MissingSubpathError(f"cannot access path {directory / path}: {error}") from error
     try:
         found = Path(f"/proc/self/fd/{descriptor}").readlink()
     finally:

@@ -365,7 +365,8 @@ async def _run(
     reservation = contextlib.ExitStack()
     try:
         if target.is_local and mode == "--delete":
-            if not (namespace := await Placer(client, options, target.namespace, is_fixed=is_fixed).locate()):
+            placer = Placer(client, options, target.namespace, is_fixed=is_fixed)
+            if not (namespace := await placer.locate(deletes_volumes=volumes)):
                 show(f"nothing is deleted: the project {options.name} is another folder's; --name names it", err=True)
                 return
             target = replace(target, namespace=namespace)

@@ -80,6 +80,8 @@ def status(data_dir: Path, output: str | None) -> int:
     for line in ignored_files(layout).values():
         show(f"warning: {line}", err=True)
     _warn_of_volumes(layout)
+    if settings.node and settings.has_docker_engine:
+        _warn_of_containers(layout)
     if not reason:
         _warn_of_missing_node(settings)
         _warn_of_objects(layout, settings)
@@ -111,6 +113,15 @@ def _warn_of_objects(layout: Layout, settings: ClusterSettings) -> None:
     from sextant.cluster.supervision._object_warnings import object_warnings
 
     for problem in asyncio.run(object_warnings(layout, settings)):
+        show(f"warning: {problem}", err=True)
+
+
+def _warn_of_containers(layout: Layout) -> None:
+    import asyncio
+
+    from sextant.cluster.supervision._object_warnings import container_warnings
+
+    for problem in asyncio.run(container_warnings(layout)):
         show(f"warning: {problem}", err=True)
 
 

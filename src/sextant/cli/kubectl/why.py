@@ -10,7 +10,7 @@ import orjson
 from sextant._diagnosis.collector import collect
 from sextant._diagnosis.deadlines import SHORT_SECONDS
 from sextant._diagnosis.engine import diagnose, have_logs_timed_out, notes
-from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.report import (
     format_findings,
     format_missing_flows,
@@ -34,6 +34,7 @@ from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision.reserve import is_full
 from sextant.cluster.systems import console_sources
 from sextant.foundation import exit_codes
 
@@ -80,9 +81,11 @@ async def explain(session: Session, request: WhyRequest) -> int:
         is_local=_local_settings(session) is not None,
         node_seconds=session.client.timeout_seconds or SHORT_SECONDS,
     )
-    if _local_settings(session) and (layout := _local_layout(session)):
+    of_machine = []
+    if (settings := _local_settings(session)) and (layout := _local_layout(session)):
         snapshot = await asyncio.to_thread(with_leftovers, snapshot, layout.docker_socket)
-    findings = [*not_up, *diagnose(snapshot, target, registered_rules(installed()))]
+        of_machine = await _full_disk(layout, settings)
+    findings = [*of_machine, *not_up, *diagnose(snapshot, target, registered_rules(installed()))]
     if request.output == "json":
         document = {"findings": findings, "unreadable": snapshot.unreadable, "notes": notes(snapshot, target)}
         click.echo(orjson.dumps(document, option=orjson.OPT_INDENT_2))
@@ -96,6 +99,18 @@ async def explain(session: Session, request: WhyRequest) -> int:
         click.echo(line, err=True)
     cannot_tell = not snapshot.has_read("Pod", namespace) or have_logs_timed_out(snapshot, target)
     return exit_codes.FAILURE if findings or cannot_tell else exit_codes.OK
+
+
+async def _full_disk(layout: Layout, settings: ClusterSettings) -> list[Finding]:
+    """Report a full disk of this machine's cluster, which then cannot record that or anything else in its objects."""
+    if not is_full(layout.root):
+        return []
+    from sextant.cluster.supervision._object_warnings import container_warnings
+
+    cause = f"the disk of {layout.root} is full, so nothing can start, and the cluster's objects are out of date"
+    evidence = tuple(Evidence("status", line) for line in await container_warnings(layout))
+    step = "Free some space there. Workloads and containers with a restart policy then start by themselves."
+    return [Finding(ObjectRef("Node", "", settings.effective_node_name), cause, step, evidence, rule="node-health")]
 
 
 def explain_files(request: WhyRequest) -> None:

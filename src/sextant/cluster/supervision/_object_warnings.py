@@ -1,15 +1,15 @@
-"""What ``sextant status`` warns of in a ready cluster: lost volumes, hindered containers and closed Ingresses."""
+"""What ``sextant status`` warns of: lost volumes, hindered containers and closed Ingresses."""
 
 import asyncio
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from sextant.api._containers import CONTAINER_LABEL, is_engine_pod, state_of
-from sextant.client.resources import INGRESSCLASSES, INGRESSES, PERSISTENTVOLUMES, PODS
-from sextant.client.rest import RestClient, Selection
+from sextant.client.resources import INGRESSCLASSES, INGRESSES, PERSISTENTVOLUMES
+from sextant.client.rest import RestClient
 from sextant.cluster._stores import unclaimed_volumes
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision._hindered_containers import hindered_containers
 from sextant.cluster.supervision.health import ANSWER_SECONDS
 from sextant.cluster.systems import chosen
 from sextant.cluster.wiring.remote import remote_endpoint
@@ -27,12 +27,16 @@ async def object_warnings(layout: Layout, settings: ClusterSettings) -> list[str
     client = remote_endpoint(layout.kubeconfig).client("sextant-cli")
     try:
         lines = await _checked("the volumes", _unused_volumes(layout, client)) if settings.node else []
-        lines += await _checked("the containers", _hindered_containers(client)) if settings.has_docker_engine else []
         if any(system.name == "mesh" for system in chosen(settings)):
             lines += await _checked("the Ingresses", _closed_ingresses(client))
         return lines
     finally:
         await client.close()
+
+
+async def container_warnings(layout: Layout) -> list[str]:
+    """Return a sentence on each container that waits for the machine. The cluster need not be ready."""
+    return await _checked("the containers", hindered_containers(layout))
 
 
 async def _checked(subject: str, check: Awaitable[list[str]]) -> list[str]:
@@ -52,20 +56,6 @@ async def _unused_volumes(layout: Layout, client: RestClient) -> list[str]:
         f"{volume} has lost its PersistentVolume, as by a restore: its data stays there until you move or delete it"
         for volume in unclaimed_volumes(layout, names)
     ]
-
-
-async def _hindered_containers(client: RestClient) -> list[str]:
-    """Name the containers of Docker's engine that wait for the machine: for a start that works, or for an address."""
-    lines = []
-    for pod in (await client.list(PODS, "", selection=Selection(labels=CONTAINER_LABEL)))["items"]:
-        state = state_of(pod) if is_engine_pod(pod) else None
-        if state is None or state.is_earlier_run:
-            continue
-        if state.status == "restarting" and state.error:
-            lines.append(f"the container {state.name} cannot start, and keeps trying: {state.error}")
-        if addresses := ", ".join(state.awaited_addresses):
-            lines.append(f"the container {state.name} is not published at {addresses}: the machine lacks that address")
-    return list(dict.fromkeys(lines))
 
 
 async def _closed_ingresses(client: RestClient) -> list[str]:

@@ -17,7 +17,7 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision._upgrade_journal import Build
-from sextant.foundation._reporting import report_progress
+from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
 
@@ -74,6 +74,12 @@ def stop_containers(layout: Layout) -> None:
         asyncio.run(stop_all([one for one in _recorded_containers(layout) if one.state.is_running]))
     except (SextantError, TimeoutError) as error:
         raise SextantError(f"containers may still run, so start no Compose project: {one_sentence(error)}") from error
+
+
+def warn_of_facades(layout: Layout) -> None:
+    """Say that the facades stay, as a stopped cluster's objects cannot be deleted."""
+    if any((layout.runtime / "docker/containers").glob("*")):
+        report_warning("0.4.0 shows a Compose service's facades as paused workloads, until its 'compose down'")
 
 
 def remove_facades(layout: Layout) -> None:

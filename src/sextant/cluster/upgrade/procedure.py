@@ -97,6 +97,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         sync_copies(layout)
         with _upgrade_worker.without_worker(layout):
             _upgrade_journal.record(layout, Plan(journal.wanted, earlier, own, earlier), Phase.DONE)
+        _engine_leftovers.warn_of_facades(layout)
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)

@@ -28,6 +28,8 @@ _VACANT_SECONDS = 5.0
 """How long the name of a deleted facade stays free, so that whoever has deleted it can use the name."""
 _WITHHELD_SECONDS = 600.0
 _RETRY_SECONDS = 5.0
+_PODLESS_SECONDS = 15.0
+"""How long a service keeps its facades without a pod. Docker's Compose may have replaced or removed its containers."""
 
 
 class FacadeController:
@@ -40,6 +42,7 @@ class FacadeController:
         self._vacant: dict[str, tuple[str, float]] = {}
         """By key, the UID of a Service whose facade somebody has deleted, and when the facade may come back."""
         self._own_deletions: set[str] = set()
+        self._podless_since: dict[str, float] = {}
         informers = {kind: context.informers.informer(resource) for kind, resource in FACADE_TYPES.items()}
         self._stores = {kind: informer.store for kind, informer in informers.items()}
         for informer in informers.values():
@@ -82,24 +85,35 @@ class FacadeController:
 
     async def sync(self, key: str) -> Result | None:
         service = self._services.get(key) or {}
-        runs, wanted = [], []
+        runs, wanted, patience = [], [], 0.0
         if _has_containers(service) and (outline := await self._outline_of(service)):
             selector = service["spec"]["selector"].items()
             own = (pod for pod in self._pods.by_index(_BY_SERVICE, key) if selector <= meta.labels(pod).items())
             runs = status.latest_runs(own)
-            # While a container is being replaced it has no pod, and 0 of 0 would count as rolled out.
-            wanted = facades_of(service, outline, replicas=max(len(runs), 1))
+            patience = self._patience_left(key, has_pods=bool(runs))
+            if runs or patience:
+                # While a container is being replaced it has no pod, and 0 of 0 would count as rolled out.
+                wanted = facades_of(service, outline, replicas=max(len(runs), 1))
         elif _has_containers(service):
             return Result(after=_RETRY_SECONDS)
         else:
             self._vacant.pop(key, None)
+            self._podless_since.pop(key, None)
         names = {(facade["kind"], meta.name(facade)) for facade in wanted}
         for kind, store in self._stores.items():
             for live in store.by_index(_BY_SERVICE, key):
                 if (kind, meta.name(live)) not in names:
                     await self._delete(kind, live)
         delays = [await self._sync_facade(facade, runs) for facade in wanted]
-        return Result(after=min(filter(None, delays), default=0.0))
+        return Result(after=min(filter(None, [*delays, patience]), default=0.0))
+
+    def _patience_left(self, key: str, *, has_pods: bool) -> float:
+        """Return the seconds for which a service without pods still has facades, or 0."""
+        if has_pods:
+            self._podless_since.pop(key, None)
+            return 0.0
+        now = self._clock.monotonic()
+        return max(0.0, self._podless_since.setdefault(key, now) + _PODLESS_SECONDS - now)
 
     async def _outline_of(self, service: JSONObject) -> Outline | None:
         outline = outlines.written_outline(service)

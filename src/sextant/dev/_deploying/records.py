@@ -2,7 +2,7 @@
 
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -30,6 +30,7 @@ class Record:
     were taken, if it got one of its own. ``has_worked`` says that a version was seen to become ready.
     A Compose project also has Compose's name for it, and its files.
     ``file_nodes`` are the nodes on which its pods may leave files for the folder; ``*`` stands for all.
+    ``former_folder`` is not stored: it is the stored folder of a record that was found for a folder that has moved.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Record:
     compose_name: str = ""
     compose_files: tuple[str, ...] = ()
     file_nodes: frozenset[str] = frozenset()
+    former_folder: str = ""
 
     def was_moved(self, services: set[str]) -> bool:
         """Whether this Compose project's folder has gone, and its namesake with these ``services`` is the same project.
@@ -50,6 +52,16 @@ class Record:
         own = workload_names(self.object_names)
         is_alike = bool(self.compose_name and own and services) and (own <= services or services <= own)
         return is_alike and is_gone(self.folder)
+
+
+def require_one_origin(candidates: Sequence[Record]) -> None:
+    """Raise ``DevError`` if a moved folder could be the project of several records, with different folders."""
+    folders = sorted({record.former_folder or record.folder for record in candidates})
+    if len(folders) > 1:
+        raise DevError(
+            f"this folder may be the project that was in {' or in '.join(folders)}: "
+            "move it back to go on with that project, or give it another name to start a new one"
+        )
 
 
 def workload_names(object_names: Iterable[str]) -> set[str]:

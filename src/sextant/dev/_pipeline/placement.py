@@ -26,6 +26,7 @@ from sextant.dev._deploying.records import (
     delete_record,
     list_records,
     path_text,
+    require_one_origin,
     run_lock,
     workload_names,
     write_record,
@@ -61,13 +62,19 @@ class Placer:
         self._namespace, self._is_fixed = namespace, is_fixed
         self._folder = path_text(options.directory)
 
-    async def locate(self) -> str | None:
-        """Return the namespace to delete the project from; None if the project of this name is another folder's."""
+    async def locate(self, *, deletes_volumes: bool = False) -> str | None:
+        """Return the namespace to delete the project from; None if the project of this name is another folder's.
+
+        A project that is only like that of a folder that has gone is not enough for a command that ``deletes_volumes``.
+        """
         namesakes = self._namesakes(await list_records(self._client))
         own = self._own(namesakes)
         if namesakes and not own:
             with contextlib.suppress(DevError):  # a folder that cannot be read takes over no other's project
-                own = _before_move(namesakes, *await self._read(self._namespace))
+                project, objects = await self._read(self._namespace)
+                own = _before_move(namesakes, project, objects)
+                if own and deletes_volumes and own.object_names != objects.keys():
+                    own = None
         if own:
             return own.namespace
         return None if any(record.namespace == self._namespace for record in namesakes) else self._namespace
@@ -277,10 +284,9 @@ def _before_move(namesakes: Sequence[Record], project: Project, object_names: Co
     for record in orphans:
         if names and names == record.object_names:
             return record
-    for record in orphans:
-        if record.compose_name == compose_name and record.was_moved(workload_names(names)):
-            return record
-    return None
+    alike = [one for one in orphans if one.compose_name == compose_name and one.was_moved(workload_names(names))]
+    require_one_origin(alike)
+    return next(iter(alike), None)
 
 
 def _aliases(project: Project) -> set[str]:

@@ -160,7 +160,7 @@ def _copy_of(container: Container, sandbox: Sandbox) -> ServiceCopy | None:
         home=f"{namespace}/{project}",
         number=0,
         description=f"the pod {sandbox.metadata.get('name')} of the project {project}, in the namespace {namespace}",
-        remedy=f"'sextant compose -p {project} down' removes that project's workloads, and keeps their volumes",
+        remedy="'sextant compose down' in that project's folder removes its workloads, and keeps their volumes",
     )
 
 

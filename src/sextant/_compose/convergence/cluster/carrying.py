@@ -31,7 +31,9 @@ async def _describe_workloads(session: Session) -> dict[str, FormerService]:
     for service in await session.all_services():
         anonymous = volumes.mounted_anonymously(service.workload)
         uids = {meta.name(claim): meta.uid(claim) for claim in claims if meta.name(claim) in anonymous}
-        services[service.name] = FormerService(service.workload["spec"]["template"]["spec"].get("hostname", ""), uids)
+        hostname = service.workload["spec"]["template"]["spec"].get("hostname", "")
+        is_implied = hostname == meta.name(service.workload)  # any other is the file's, which may drop it
+        services[service.name] = FormerService(hostname if is_implied else "", uids)
     return services
 
 
