@@ -48,7 +48,7 @@ def test_status_and_why_name_the_service_that_a_full_disk_keeps_down(releases, t
 
         def is_named():
             status, why = machine.sextant("status"), machine.sextant("why")
-            named = "shop-db-1 cannot start, and keeps trying"
+            named = "shop-files-1 cannot start, and keeps trying"
             return named in status.err and why.code == 1 and named in why.out and "is full" in why.out
 
         sequence.play("sextant-up")
@@ -61,7 +61,7 @@ def test_status_and_why_name_the_service_that_a_full_disk_keeps_down(releases, t
             is_over.set()
         filling.result()
         machine.free_disk()
-        until(lambda: "running" in machine.sextant("compose", "ps", "db", "--format", "{{.State}}").out, 180)
+        until(lambda: "running" in machine.sextant("compose", "ps", "files", "--format", "{{.State}}").out, 180)
 
 
 def play_random_steps(setup, seed, releases, logs):
