@@ -370,9 +370,14 @@ class Sequence:
             self._engine_restarted()
 
     def _victim(self) -> Writer:
+        """Look again: the engine repeats a start that the node's end has interrupted, also if its process runs."""
         self.project.has_crashed = True
         service = SERVICES[len(self.taken) % 2]
-        return next(writer for writer in self._writers if writer.service == service)
+        return until(
+            lambda: next((one for one in self._witness.look_at_processes() if one.service == service), None),
+            self.setup.patience,
+            f"a process of {service}",
+        )
 
     def kill_service(self) -> None:
         self.machine.kill(self._victim().pid)
@@ -390,9 +395,10 @@ class Sequence:
 
     def _fill_disk(self, *, with_crash: bool) -> None:
         """Keep the disk full for a while, as the cluster gives up a reserve when it notices."""
+        victim = self._victim() if with_crash else None
         self.machine.fill_disk()
-        if with_crash:
-            self.kill_service()
+        if victim is not None:
+            self.machine.kill(victim.pid)
         end = _CLOCK.monotonic() + FULL_DISK_SECONDS
         while _CLOCK.monotonic() < end:
             self.machine.fill_disk()
