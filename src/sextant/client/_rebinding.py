@@ -7,6 +7,8 @@ from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 
 _BINDING_SECONDS = 60
+_FINAL_POLICY = "sextant.dev/reclaim-policy.v1"
+"""On a volume that is being rebound: its policy afterwards. A repeated call finds a temporary one in the spec."""
 
 
 async def rebind(client: RestClient, claim: JSONObject, failure: Exception, *, keeps_policy: bool = False) -> None:
@@ -20,12 +22,15 @@ async def rebind(client: RestClient, claim: JSONObject, failure: Exception, *, k
     """
     name = claim["spec"]["volumeName"]
     before = await client.get(PERSISTENTVOLUMES, name)
-    policy = before["spec"]["persistentVolumeReclaimPolicy"] if keeps_policy else "Delete"
+    former_policy = meta.annotations(before).get(_FINAL_POLICY) or before["spec"]["persistentVolumeReclaimPolicy"]
+    policy = former_policy if keeps_policy else "Delete"
     holder = {"namespace": meta.namespace(claim), "name": meta.name(claim), "uid": meta.uid(claim)}
     spec = {"claimRef": holder | {"resourceVersion": None}, "persistentVolumeReclaimPolicy": "Retain"}
-    volume = await client.patch(PERSISTENTVOLUMES, name, {"spec": spec})
+    patch = {"metadata": {"annotations": {_FINAL_POLICY: policy}}, "spec": spec}
+    volume = await client.patch(PERSISTENTVOLUMES, name, patch)
     patience = Patience(client.clock, _BINDING_SECONDS)
     while (volume.get("status") or {}).get("phase") != "Bound":
         await patience.sleep_or_raise(failure)
         volume = await client.get(PERSISTENTVOLUMES, name)
-    await client.patch(PERSISTENTVOLUMES, name, {"spec": {"persistentVolumeReclaimPolicy": policy}})
+    final = {"metadata": {"annotations": {_FINAL_POLICY: None}}, "spec": {"persistentVolumeReclaimPolicy": policy}}
+    await client.patch(PERSISTENTVOLUMES, name, final)

@@ -64,14 +64,14 @@ class Site:
         (self.catalog.directory(volume) / "rows").write_text(name)
         return VolumeExtension("default", "shop", claim=name, claim_labels={PROJECT_LABEL: "shop"})
 
-    async def assert_moved(self, name):
+    async def assert_moved(self, name, policy="Delete"):
         volume = self.catalog.get(name)
         assert (volume.namespace, volume.claim, volume.labels) == ("default", name, LABELS)
         assert (self.catalog.directory(volume) / "rows").read_text() == name
         claim = await self.world.get(r.PERSISTENTVOLUMECLAIMS, name, "default")
         assert claim["status"]["phase"] == "Bound"
         persistent = await self.world.get(r.PERSISTENTVOLUMES, claim["spec"]["volumeName"])
-        assert persistent["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+        assert persistent["spec"]["persistentVolumeReclaimPolicy"] == policy
 
     async def engine_claims(self):
         claims = await self.world.items(r.PERSISTENTVOLUMECLAIMS, NAMESPACE)
@@ -91,17 +91,20 @@ async def site(world, tmp_path):
     assert site.errors == []
 
 
-async def test_the_next_start_finishes_a_move_that_was_killed_at_any_write(site):
+@pytest.mark.parametrize("policy", ["Delete", "Retain"])
+async def test_the_next_start_finishes_a_move_that_was_killed_at_any_write(site, policy):
     for writes in itertools.count(1):
         name = f"data-{writes}"
         extension = await site.create(name)
+        patch = {"spec": {"persistentVolumeReclaimPolicy": policy}}
+        await site.client.patch(r.PERSISTENTVOLUMES, site.catalog.get(name).claim, patch)
         site.client.writes_left = writes
         try:
             await site.catalog.move(name, LABELS, extension)
             break
         except Killed:
             await site.start_engine()
-        await site.assert_moved(name)
+        await site.assert_moved(name, policy)
         assert len(site.catalog.volumes) == writes
         assert await site.engine_claims() == []
     assert writes > 5
