@@ -36,3 +36,11 @@ def test_down_removes_the_container_of_a_failed_pre_start_hook(tmp_path):
     project = project_in(tmp_path, [replica("db", tmp_path), summary("failed", hook), *others])
     down._remove_from_engine(project, project.containers(all=True), SimpleNamespace(timeout=None, volumes=False))
     assert [call.args[0] for call in project.engine.delete.call_args_list] == ["/containers/failed", "/containers/db"]
+
+
+def test_the_volumes_are_listed_once_for_all_containers_of_another_folder(tmp_path):
+    (tmp_path / "other").mkdir()
+    containers = [replica(name, tmp_path / "other", volume=name) for name in ("a", "b", "data")]
+    project = project_in(tmp_path, containers)
+    assert [one.id for one in project.containers(all=True)] == ["data"]
+    assert [call.args[0] for call in project.engine.get.call_args_list] == ["/containers/json", "/volumes"]

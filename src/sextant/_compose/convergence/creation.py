@@ -226,7 +226,7 @@ class Convergence:
 
     def engine_name(self, name: str) -> str:
         """Return ``name``, with a suffix if a container outside the project has it."""
-        others = (one for one in list_containers(self._project.engine) if not self._project.has(one))
+        others = self._project.others()
         return with_suffix(self._project, name) if any(one.engine_name == name for one in others) else name
 
     def _referred(self, service: str, referrer: ServicePlan) -> list[JSONObject]:

@@ -52,7 +52,7 @@ def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
     project.name, project.folder = record.compose_name, Path(record.folder)
     if record.compose_files:
         project.definition = _definition_of(project, record.compose_files, "", warns=False)
-    if containers := list(filter(project.has, list_containers(project.engine, labels.PROJECT))):
+    if containers := project.own(list_containers(project.engine, labels.PROJECT)):
         _take_down(project, containers, keeps_files=keeps_files)
     elif keeps_files and project.definition:
         declared = project.definition.model.document.get("volumes", {}).values()

@@ -4,9 +4,10 @@ A project has two kinds of containers, networks and volumes. Those of ``sextant 
 Those of Docker Compose have only its name and perhaps its folder, which tells them from a namesake's.
 """
 
+import functools
 import os
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from types import SimpleNamespace
 
 from sextant._compose import labels
@@ -132,17 +133,31 @@ class Project(Context):
 
     def has(self, container: Container) -> bool:
         """Whether either Compose has made a container for this project."""
+        return self._has(container, self._data_volumes)
+
+    def own(self, containers: Iterable[Container]) -> list[Container]:
+        """Return those of ``containers`` that the project has. The engine is asked for its volumes once at most."""
+        data_volumes = functools.cache(self._data_volumes)
+        return [one for one in containers if self._has(one, data_volumes)]
+
+    def others(self) -> list[Container]:
+        """Return the engine's containers that the project does not have."""
+        listed = list_containers(self.engine)
+        own = set(self.own(listed))
+        return [one for one in listed if one not in own]
+
+    def _has(self, container: Container, data_volumes: Callable[[], set[str]]) -> bool:
         if container.place:
             return container.place == self.place
         if not (container.docker_folder and container.labels[labels.PROJECT] == self.name):
             return False
-        return self.is_home(container.docker_folder) or self._has_data_of(container)
+        if self.is_home(container.docker_folder):
+            return True
+        return not data_volumes().isdisjoint(mount.get("Name") for mount in container.summary["Mounts"])
 
-    def _has_data_of(self, container: Container) -> bool:
-        """Whether a container mounts a volume of the project's own. In another folder, Docker Compose takes those."""
-        names = {mount.get("Name") for mount in container.summary["Mounts"]}
-        volumes = (volume for volume in self.volumes() if volume["Name"] in names and place_of(volume))
-        return any(not volume["Sextant"]["External"] for volume in volumes)
+    def _data_volumes(self) -> set[str]:
+        """Return the names of the volumes with the project's own data. Docker Compose takes those in any folder."""
+        return {one["Name"] for one in self.volumes() if place_of(one) and not one["Sextant"]["External"]}
 
     def is_build_of_docker_compose(self, image: JSONObject) -> bool:
         """Whether an image has the label of Docker Compose's build with BuildKit, or without. Ours have neither."""
@@ -164,7 +179,7 @@ class Project(Context):
     ) -> list[Container]:
         """Return the active or ``all`` containers of the ``services``, or else of any service, orphans included."""
         listed = list_containers(self.engine, f"{labels.PROJECT}={self.name}")
-        own = (one for one in listed if self.has(one) and (not services or one.service in services))
+        own = self.own(one for one in listed if not services or one.service in services)
         wanted = (one for one in own if (all or one.is_active) and (one_offs or not one.is_one_off))
         return sorted(wanted, key=lambda one: (one.is_one_off, one.service, one.number))
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from sextant._compose.convergence.order import graph_of, reachable
 from sextant._compose.convergence.starting import Starter
-from sextant._compose.engine.project import Container, Project, list_containers
+from sextant._compose.engine.project import Container, Project
 from sextant._compose.errors import RefusalError
 from sextant._compose.ports import lost_ports
 
@@ -28,6 +28,6 @@ def start(project: Project, flags: SimpleNamespace) -> None:
 
 def _require_ports(project: Project, containers: list[Container]) -> None:
     """Refuse if another project has taken a container's port meanwhile: its clients would reach the wrong server."""
-    others = [one.summary for one in list_containers(project.engine) if not project.has(one)]
+    others = [one.summary for one in project.others()]
     if lost := [port for one in containers for port in lost_ports(one.summary, others)]:
         raise RefusalError(f"Bind for 127.0.0.1:{lost[0]} failed: port is already allocated; 'up' takes another")
