@@ -25,7 +25,7 @@ def program(tmp_path_factory):
         dropping = [{"source_labels": ["__name__"], "regex": "gone", "action": "drop"}]
         jobs = [job(path, target, path, scrape_interval="1s", metric_relabel_configs=dropping) for path in PAGES]
         config = {"otlp": {"translation_strategy": "NoTranslation"}, "scrape_configs": jobs}
-        flags = "--web.enable-otlp-receiver", "--web.enable-remote-write-receiver"
+        flags = "--web.enable-otlp-receiver", "--web.enable-remote-write-receiver", "--query.lookback-delta=1d"
         with server(OURS, tmp_path_factory.mktemp("metrics") / "data", config, *flags) as running:
             yield running
 
@@ -94,3 +94,12 @@ def test_a_zero_threshold_of_minus_zero_does_not_change_how_other_histograms_are
     histograms = [Histogram(count=1.0, sum=0.0, schema=7, zero_count=1.0, zero_threshold=zero) for zero in (-0.0, 0.0)]
     _, usual = map(histogram_document, histograms)
     assert usual["buckets"] == [[3, "-0", "0", "1"]]
+
+
+def test_a_federated_histogram_with_a_label_le_has_no_label_twice(program):
+    labels = [{"name": "__name__", "value": "sizes"}, {"name": "le", "value": "own"}]
+    histogram = {"timestamp": NOW, "schema": -53, "count_int": 0, "custom_values": [1]}
+    request = V1["WriteRequest"](timeseries=[{"labels": labels, "histograms": [histogram]}])
+    assert write(program, request.SerializeToString()) == 204
+    _, page = program.fetch("/federate", {"match[]": "sizes"})
+    assert b'sizes_bucket{exported_le="own",instance="",le="+Inf"} 0' in page

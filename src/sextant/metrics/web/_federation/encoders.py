@@ -184,7 +184,8 @@ class TextEncoder(Encoder):
         for pair in self._labels(sample):
             if len(out):
                 out.write(b",")
-            out.write(self._name(pair[0]))
+            is_taken = sample.kind != _UNTYPED and pair[0] == "le"  # a histogram's buckets need that name
+            out.write(self._name("exported_le" if is_taken else pair[0]))
             out.write(b'="')
             out.write(_escaped(pair[1]).encode())
             out.write(b'"')
