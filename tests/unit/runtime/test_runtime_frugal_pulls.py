@@ -164,10 +164,10 @@ def test_attestations_that_docker_save_lists_are_no_images(tmp_path):
     assert loaded.manifest(host_platform()).config.digest in hub.manifests["only-image"][1].decode()
 
 
-async def test_logins_in_the_variable_come_before_the_file_and_its_helper(tmp_path, monkeypatch, caplog):
-    docker_config(tmp_path, {"a.test": "file:1", "b.test": "file:2"}, credHelpers={"a.test": "missing"})
+async def test_the_variable_has_the_logins_that_the_file_lacks(tmp_path, monkeypatch, caplog):
+    docker_config(tmp_path, {"b.test": "file:2"})
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    auths = {"https://a.test/v1/": {"auth": basic("job:3").removeprefix("Basic ")}}
+    auths = {key: {"auth": basic("job:3").removeprefix("Basic ")} for key in ("https://a.test/v1/", "b.test")}
     monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": auths}))
     assert [(await user_access().login(host, "app")).username for host in ("a.test", "b.test")] == ["job", "file"]
     assert not caplog.text

@@ -5,6 +5,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from sextant.runtime import probe
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.plugins.builtin import _chosen_snapshotter
 from sextant.runtime.spec.oci_spec import HostLimits, build_spec
 
 
@@ -51,3 +53,12 @@ async def test_overlayfs_is_tried_where_no_container_can_run(works, monkeypatch,
     monkeypatch.setattr(probe, "_try_overlay", Mock(return_value=works))
     found = await probe.probe("runc", tmp_path, Mock(version=2))
     assert (found.tier, found.has_overlay, "no overlayfs" in caplog.text) == ("none", works, not works)
+
+
+def test_the_native_snapshotter_stays_while_it_has_writable_snapshots(tmp_path):
+    context = Mock(config=Mock(snapshotter="auto", root=tmp_path), findings=Mock(tier="none", has_overlay=True))
+    snapshotter = Snapshotter(tmp_path / "snapshots", use_overlay=False)
+    (snapshotter.prepare("work", "") / "file").write_text("data")
+    assert _chosen_snapshotter(context) == "native"
+    snapshotter.remove("work")
+    assert _chosen_snapshotter(context) == "overlayfs"

@@ -166,12 +166,18 @@ def _variable_logins() -> dict[str, Credentials]:
     return {key: login for key, login in logins.items() if login != Credentials()}
 
 
-def user_credentials() -> dict[str, Credentials]:
-    """Return the current user's registry credentials from Docker's ``config.json``, as written by ``docker login``.
+def _with_variable_logins(stored: dict[str, Credentials]) -> dict[str, Credentials]:
+    """Add the logins of ``DOCKER_AUTH_CONFIG`` for the hosts that have none.
 
-    Those in ``DOCKER_AUTH_CONFIG`` take precedence.
+    Docker prefers the variable. But a CI job often has a login for pulls in it, and runs ``docker login`` to push.
     """
-    return parse_docker_config(*_user_config()) | _variable_logins()
+    added = {key: login for key, login in _variable_logins().items() if stored.get(key, Credentials()) == Credentials()}
+    return stored | added
+
+
+def user_credentials() -> dict[str, Credentials]:
+    """Return the current user's registry credentials: those of ``docker login``, else of ``DOCKER_AUTH_CONFIG``."""
+    return _with_variable_logins(parse_docker_config(*_user_config()))
 
 
 def user_access(insecure: Sequence[str] = (), hosts_directories: Sequence[Path] = HOSTS_DIRECTORIES) -> Access:
@@ -182,9 +188,8 @@ def user_access(insecure: Sequence[str] = (), hosts_directories: Sequence[Path] 
     helpers |= {"": config.credsStore} if config.credsStore else {}
     if paths := [name for name in helpers.values() if "/" in name]:
         raise InvalidArgumentError(f"{file}: the credential helper {paths[0]!r} is a path, want its name")
-    preferred = _variable_logins()
-    helpers |= dict.fromkeys(preferred, "")  # no helper is asked for these hosts
-    return Access(parse_docker_config(data, file) | preferred, insecure, hosts_directories, helpers=helpers)
+    logins = _with_variable_logins(parse_docker_config(data, file))
+    return Access(logins, insecure, hosts_directories, helpers=helpers)
 
 
 def secret_credentials(secrets: Iterable[JSONObject | None]) -> dict[str, Credentials]:

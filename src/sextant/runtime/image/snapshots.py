@@ -68,6 +68,12 @@ def read_snapshots(directory: Path, kind: str) -> dict[str, Snapshot]:
     return snapshots
 
 
+def has_native_snapshots(directory: Path) -> bool:
+    """Whether the native snapshotter has left a writable snapshot, whose files an overlay would hide."""
+    trees = (directory / str(snapshot.number) / "rootfs" for snapshot in read_snapshots(directory, "active").values())
+    return any(not tree.is_mount() and any(tree.glob("*")) for tree in trees)
+
+
 def _is_unfinished(directory: Path) -> bool:
     """Whether a snapshot directory without valid metadata is an unfinished snapshot, with no foreign files in it."""
     return {entry.name for entry in directory.iterdir()} <= _OWN_ENTRIES

@@ -22,7 +22,7 @@ from sextant.runtime.cri.stats import StatsService
 from sextant.runtime.image.collector import GarbageCollector
 from sextant.runtime.image.differ import Differ
 from sextant.runtime.image.sharing import BorrowedImageStore, LentImageStore
-from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.snapshots import Snapshotter, has_native_snapshots
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.image.verification import BindirVerifier, Verifiers
@@ -70,8 +70,11 @@ def _content(_: JSONObject, deps: Deps) -> ContentStore:
 
 
 def _chosen_snapshotter(context: Context) -> str:
-    best = "overlayfs" if context.findings.has_overlay else "native"
-    return best if context.config.snapshotter == "auto" else context.config.snapshotter
+    if context.config.snapshotter != "auto":
+        return context.config.snapshotter
+    if context.findings.tier == "none" and has_native_snapshots(context.config.root / "snapshots"):
+        return "native"  # as 0.4.0 has chosen where no container can run
+    return "overlayfs" if context.findings.has_overlay else "native"
 
 
 def _snapshotter(name: str, _: JSONObject, deps: Deps) -> Snapshotter:
