@@ -17,7 +17,7 @@ from sextant.dev.compose.service import Service, take
 from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._secrets import NO_SECRETS
-from sextant.images.building.dockerfile import find_dockerfile
+from sextant.images.building.dockerfile import UNAVAILABLE, find_dockerfile
 
 
 def build_source(
@@ -59,7 +59,7 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
         watch,
         dockerfile_text=inline or "",
         secrets=secrets,
-        substitutes=_take_image_contexts(service, model) if model and service.is_exact else {},
+        substitutes=_take_contexts(service, model),
         builder_options=tuple(_take_builder_options(service)),
         pulls_bases=service.is_exact and service.take("build.pull", default=False),
     )
@@ -86,19 +86,24 @@ def _take_builder_options(service: Service) -> Iterator[str]:
     service.take("build.tags")  # the image gets its names once it is built
 
 
-def _take_image_contexts(service: Service, model: Model) -> dict[str, str]:
-    """Return the images that ``additional_contexts`` names, directly or by the services that build them."""
-    contexts, document = service.unread["build"].get("additional_contexts", {}), model.document
+def _take_contexts(service: Service, model: Model | None) -> dict[str, str]:
+    """Return the images that ``additional_contexts`` names, directly or by the services that build them.
+
+    Any other context is ``UNAVAILABLE``, so that its name is never taken for an image's. It stays unread, which warns.
+    """
+    contexts = service.unread["build"].get("additional_contexts", {})
     images = {}
     for name, context in list(contexts.items()):
         kind, _, rest = context.partition(":")
-        if kind == "service":
-            images[name] = document["services"][rest].get("image") or f"{document['name']}-{rest}".lower()
-        elif kind == "docker-image":
+        images[name] = UNAVAILABLE
+        if kind == "docker-image":
             images[name] = rest.removeprefix("//")
-        else:
-            continue
-        del contexts[name]
+        elif kind == "service" and model:
+            image = model.document["services"][rest].get("image") or f"{model.document['name']}-{rest}".lower()
+            if service.is_exact or image.removesuffix(":latest") == name.removesuffix(":latest"):
+                images[name] = image  # dev gives no service's image a name, so it can only use one that exists
+        if images[name] != UNAVAILABLE:
+            del contexts[name]
     return images
 
 

@@ -8,6 +8,8 @@ from sextant.images.building.variables import expand
 
 Version = tuple[int, ...]
 
+USE_BUILDKIT = "build with BuildKit, as 'docker build' does"
+"""The remedy for whatever buildah cannot do."""
 _LAST_WITHOUT_FLAG = {"--checksum": (1, 32), "--exclude": (1, 37), "--parents": (1, 39)}
 _LAST_WITHOUT_GIT = (1, 37)
 """Up to this release, buildah downloads the page at a repository's URL as a file."""

@@ -3,8 +3,10 @@
 import re
 from collections.abc import Callable
 
+_NESTED = r"(?:[^{}]|\{(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*\})*"
+"""The word after a modifier, with up to three levels of references in it."""
 VARIABLE = re.compile(
-    r"\$(?:(?P<bare>\w+)|\{(?P<name>\w+)(?:(?P<modifier>:?[-+?]|##?|%%?|//?)(?P<word>(?:[^{}]|\{\w+\})*))?\})"
+    rf"\$(?:(?P<bare>\w+)|\{{(?P<name>\w+)(?:(?P<modifier>:?[-+?]|##?|%%?|//?)(?P<word>{_NESTED}))?\}})"
 )
 _TOKEN = re.compile(rf"""\\.|["']|{VARIABLE.pattern}""")
 

@@ -11,9 +11,10 @@ import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building._arguments import with_buildkits_variables
 from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
 from sextant.images.building._references import rewrite_references
@@ -21,17 +22,18 @@ from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_vari
 from sextant.images.building._stage_mounts import StageMount
 from sextant.images.building.dockerfile import Dockerfile, Instruction, Scope, context_paths, paths_of
 from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.variables import expand, with_colon_modifiers
+from sextant.images.building.variables import EXPANDING, expand, with_colon_modifiers
 from sextant.images.errors import InvalidArgumentError
 
 KEEPS_VOLUME_WRITES = (1, 38)
 """Older buildah may undo what ``RUN`` writes below a ``VOLUME``, so it is not told of any."""
 _HAS_CACHE_MOUNTS = (1, 24)
+_HIDES_LOCK_FILES = (1, 29)
+"""Older buildah keeps the lock of a cache in a file among the cached ones."""
+_LOCK_TARGET = "/dev/.cache-lock"
 _HEREDOCS = "sextant-heredocs"
 _HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=.*)")
 """Flags that change nothing here: ``RUN`` has the host's network anyway."""
-_EXPANDING = frozenset({"ADD", "ARG", "COPY", "ENV", "EXPOSE", "LABEL", "STOPSIGNAL", "USER", "VOLUME", "WORKDIR"})
-"""The instructions whose variables the builder expands, and not a shell."""
 _MOUNT_KEYS = {"dst": "target", "destination": "target", "src": "source", "readwrite": "rw", "readonly": "ro"}
 _MOUNT_KEYS["size"] = "tmpfs-size"
 _PACKAGE_CACHE = re.compile(r"/(var/(cache|lib)|etc)/(apt|apk|dnf|libdnf5|yum|zypp|pacman)\b|/var/cache/?$")
@@ -89,12 +91,16 @@ class BuildahDialect:
         self._as_written: dict[str, str] = {}
         self._owner = hashlib.sha256(os.fsencode(context)).hexdigest()[:16]
         self._has_locks = False
+        self._names_a_cache = False
+        self._locks_apart = False
         self._stage_mounts: dict[tuple[int, str], StageMount] = {}
         environments = {
             name: dict(entry.partition("=")[::2] for entry in base.get("Env") or ()) for name, base in bases.items()
         }
+        dockerfile = with_buildkits_variables(dockerfile, environments)
         self.dockerfile = dockerfile.rewritten(self._rewrite, environments)
         if self._has_locks:  # now known, which also changes the cache mounts that come before the first lock
+            self._locks_apart = self._names_a_cache and version < _HIDES_LOCK_FILES
             self.dockerfile = dockerfile.rewritten(self._rewrite, environments)
         for _, mount in sorted(self._stage_mounts.items(), reverse=True):  # so that earlier stages keep their numbers
             mount.prepare(self.dockerfile, version)
@@ -131,8 +137,10 @@ class BuildahDialect:
             return self._run(instruction, flags, scope)
         if instruction.heredocs:
             return self._copy_of_heredocs(instruction, scope)
-        if instruction.keyword in _EXPANDING:
-            instruction = replace(instruction, arguments=with_colon_modifiers(instruction.arguments, scope.variables))
+        if instruction.keyword in EXPANDING:
+            text = instruction.arguments
+            text = with_colon_modifiers(text, scope.variables, is_json=text.startswith("["))
+            instruction = replace(instruction, arguments=text)
             flags += self._excludes_below_sources(instruction, scope)
             instruction = self._with_cache_mark(instruction, scope)
         return replace(instruction, flags=tuple(flags))
@@ -154,7 +162,11 @@ class BuildahDialect:
 
     def _run(self, run: Instruction, flags: list[str], scope: Scope) -> Instruction:
         mounts = [one for flag in flags if flag.startswith("--mount=") for one in self._mounts(flag, scope, run.line)]
+        caches = (mount.get("target", "") for mount in mounts if mount["type"] == "cache")
+        self._names_a_cache |= any(self._names_folder(run, target, scope) for target in caches)
         mounts = _with_one_lock([*mounts, *self._compiler_caches(scope)])
+        if self._locks_apart:
+            mounts = _with_lock_apart(mounts)
         if self._version < _HAS_CACHE_MOUNTS:
             mounts = [mount for mount in mounts if mount["type"] != "cache"]
         shell = scope.shell or self._bases.get(scope.image, {}).get("Shell") or ("/bin/sh", "-c")
@@ -169,6 +181,17 @@ class BuildahDialect:
         if flags:
             self._as_written[" ".join(["RUN", *flags])] = " ".join(["RUN", *run.flags])
         return replace(adapted, flags=tuple(flags))
+
+    def _names_folder(self, run: Instruction, folder: str, scope: Scope) -> bool:
+        """Whether a command may list or copy a folder: it names that or a parent, or runs in one of them.
+
+        Only such Dockerfiles get their locks apart, since a changed mount gives an image another ID.
+        """
+        places = [path for path in (PurePosixPath(folder), *PurePosixPath(folder).parents) if path.name]
+        workdir = PurePosixPath(self._base_workdir(scope), scope.workdir)
+        command = expand(str(replace(run, flags=())), {"HOME": "/root", **scope.variables}).replace("~/", "/root/")
+        words = {PurePosixPath(workdir, word) for word in re.findall(r"[\w./@+-]+", command)}
+        return workdir in places or not words.isdisjoint(places)
 
     def _exists(self, path: str, scope: Scope) -> bool:
         return scope.has_made(path, self._original, self._base_workdir(scope)) or self._base_has(scope.image, path)
@@ -372,6 +395,19 @@ def _mount_flag(mount: dict[str, str]) -> str:
     """Return a mount's flag, with switches such as ``rw`` bare: newer buildah refuses a value for them."""
     is_switch = {key: value == "true" and key not in ("id", "from", "source") for key, value in mount.items()}
     return "--mount=" + ",".join(key if is_switch[key] else f"{key}={value}" for key, value in mount.items())
+
+
+def _with_lock_apart(mounts: list[dict[str, str]]) -> list[dict[str, str]]:
+    """Move the lock to an empty cache of its own. The caches get new ids, as earlier builds have left lock files."""
+    result = []
+    for mount in mounts:
+        if mount["type"] != "cache" or "id" not in mount:
+            result.append(mount)
+            continue
+        result.append({key: value for key, value in mount.items() if key != "sharing"} | {"id": f"files-{mount['id']}"})
+        if "sharing" in mount:
+            result.append({"type": "cache", "id": f"lock-{mount['id']}", "target": _LOCK_TARGET, "sharing": "locked"})
+    return result
 
 
 def _with_one_lock(mounts: list[dict[str, str]]) -> list[dict[str, str]]:

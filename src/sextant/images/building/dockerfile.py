@@ -4,6 +4,7 @@ This module does not execute instructions; ``dockerfile_builders`` hands that to
 Upstream counterpart: BuildKit's ``frontend/dockerfile/parser``.
 """
 
+import contextlib
 import copy
 import fnmatch
 import glob
@@ -18,12 +19,17 @@ from itertools import product
 from pathlib import Path
 
 from sextant.images.building.run_inputs import compiles_on_install, may_consume
-from sextant.images.building.variables import expand
+from sextant.images.building.variables import EXPANDING, ExpansionError, check_expansion, evaluate, expand
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
 from sextant.images.oci.platform import host_platform
 
 FILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
+MAX_BYTES = 16 << 20
+"""The size of the largest Dockerfile, as in BuildKit."""
+UNAVAILABLE = ""
+"""The substitute for a named context that cannot be supplied, such as a folder. A build that uses it is refused."""
+_MAX_INSTRUCTIONS = 5000
 _KEYWORDS = frozenset(
     "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER "  # noqa: SIM905
     "VOLUME WORKDIR".split()
@@ -119,20 +125,68 @@ class Dockerfile:
     ) -> None:
         self.path, self.build_args, self.target = path, dict(build_args or {}), target
         self.substitutes = dict(substitutes or {})
-        self.text = text or as_utf8(path.read_bytes()).decode(errors="surrogateescape")
+        self.text = text or read_text(path)
+        _check_size(len(self.text), path)
         lines = self.text.replace("\r\n", "\n").split("\n")
         self._escape = _escape_character(lines)
         self._globals = _platform_arguments()
         self._preamble: list[Instruction] = []
         self.stages: list[Stage] = []
-        for instruction in _instructions(lines, self._escape, path):
-            self._add(instruction)
+        for count, instruction in enumerate(_instructions(lines, self._escape, path), 1):
+            if count > _MAX_INSTRUCTIONS:
+                raise InvalidArgumentError(f"{path}:{instruction.line}: more than {_MAX_INSTRUCTIONS} instructions")
+            with self._naming_line(instruction):
+                self._add(instruction)
         if not self.stages:
             raise InvalidArgumentError(f"{path} has no FROM instruction")
         named = {stage.name: stage for stage in self.stages if stage.name}
         if target and target.lower() not in named:
             raise InvalidArgumentError(f"{path} has no stage {target!r} (valid values: {', '.join(named) or 'none'})")
-        self._final = named[target.lower()] if target else self.stages[-1]
+        self.final_stage = named[target.lower()] if target else self.stages[-1]
+        self._apply_named_contexts()
+        self._check_expansions()
+
+    @contextlib.contextmanager
+    def _naming_line(self, instruction: Instruction) -> Iterator[None]:
+        try:
+            yield
+        except ExpansionError as error:
+            raise InvalidArgumentError(f"{self.path}:{instruction.line}: {error}") from error
+
+    def _check_expansions(self) -> None:
+        """Refuse variables that grow without bound, before a builder expands them."""
+        results: dict[Stage | None, Mapping[str, str]] = {None: {}}
+        for stage in sorted(self.needed_stages(), key=self.stages.index):
+            variables = results[self._stage(stage.base, stage)]
+            for step in stage.instructions:
+                with self._naming_line(step):
+                    if step.keyword in ("ARG", "ENV"):
+                        variables = {**variables, **self.assignments(step, variables, may_be_unset=True)}
+                        check_expansion(sum(map(len, variables.values())))
+                    elif step.keyword in EXPANDING:
+                        expand(str(step), variables)
+            results[stage] = variables
+
+    def _apply_named_contexts(self) -> None:
+        """Let a named context replace the stage of its name, and an image however that name is spelled."""
+        if not self.substitutes:
+            return
+        contexts = {_short_name(name): substitute for name, substitute in self.substitutes.items()}
+        for stage in self.stages:
+            if stage.name in contexts:
+                stage.base, stage.instructions = stage.name, []
+        for name in self._external_names():
+            if _short_name(name) in contexts:
+                self.substitutes[name] = contexts[_short_name(name)]
+
+    def require_contexts(self) -> None:
+        """Refuse a build that needs a named context which is ``UNAVAILABLE``, as its name is no image's."""
+        for name in self._external_names():
+            if self.substitutes.get(name) == UNAVAILABLE:
+                raise InvalidArgumentError(
+                    f"{self.path} uses the additional context {name}, which Sextant cannot supply to this build: "
+                    "move its files into the build context, or build with BuildKit, as 'docker compose build' does"
+                )
 
     def _add(self, instruction: Instruction) -> None:
         place = f"{self.path}:{instruction.line}"
@@ -145,11 +199,12 @@ class Dockerfile:
             self.stages[-1].instructions.append(instruction)
         elif instruction.keyword == "ARG":
             self._preamble.append(instruction)
-            self._globals |= self._assignments(instruction, self._globals, may_be_unset=True)
+            self._globals |= self.assignments(instruction, self._globals, may_be_unset=True)
+            check_expansion(sum(map(len, self._globals.values())))
         else:
             raise InvalidArgumentError(f"{place}: only ARG may come before the first FROM")
 
-    def _assignments(
+    def assignments(
         self, instruction: Instruction, variables: Mapping[str, str], *, may_be_unset: bool = False
     ) -> dict[str, str]:
         """Return the variables that an ``ARG`` or ``ENV`` sets, with ``variables`` expanded in their values.
@@ -160,12 +215,18 @@ class Dockerfile:
         if instruction.keyword == "ENV" and words and not words[0][1]:  # the legacy form: ENV NAME VALUE
             words = [(words[0][0], "=", instruction.arguments.removeprefix(words[0][0]).strip())]
         overrides = self.build_args if instruction.keyword == "ARG" else {}
-        values = {
-            name: expand(value.strip("\"'"), variables) if equals else self._globals.get(name, "")
-            for name, equals, value in words
-            if equals or not may_be_unset or name in self._globals or name in overrides
-        }
-        return {name: overrides.get(name, value) for name, value in values.items()}
+        values = {}
+        size = 0
+        for name, equals, word in words:
+            if name in overrides:
+                values[name] = overrides[name]
+            elif equals:
+                values[name] = evaluate(word, variables, self._escape)
+                size += len(values[name])
+                check_expansion(size)
+            elif name in self._globals or not may_be_unset:
+                values[name] = self._globals.get(name, "")
+        return values
 
     def _stage(self, reference: str, user: Stage) -> Stage | None:
         """Find the build stage with this name or index among those that precede the stage ``user``."""
@@ -178,48 +239,70 @@ class Dockerfile:
 
     def inputs_of(self, reference: str) -> list[Instruction]:
         """Return the instructions that the files of a stage depend on, each ``FROM`` too; none for an image."""
-        origin = self._stage(reference, self._final)
+        origin = self._stage(reference, self.final_stage)
         if origin is None:
             return []
         inputs = list(self._preamble)
-        for stage in self._needed_stages(origin):
+        for stage in self.needed_stages(origin):
             inputs += [Instruction(0, "FROM", stage.flags, stage.base), *stage.instructions]
         return inputs
 
-    def _needed_stages(self, target: Stage | None = None) -> list[Stage]:
-        needed = [target or self._final]
+    def needed_stages(self, target: Stage | None = None) -> list[Stage]:
+        """Return ``target``, by default the final stage, and the stages that it is made from."""
+        needed = [target or self.final_stage]
         for stage in needed:
             used = dict.fromkeys(self._stage(reference, stage) for reference in self._references(stage))
             needed.extend(other for other in used if other and other not in needed)
         return needed
 
-    def _ancestry(self, stage: Stage) -> list[Stage]:
+    def ancestry(self, stage: Stage) -> list[Stage]:
         """Return the chain of build stages that ``stage`` is based on, ending with ``stage`` itself."""
         parent = self._stage(stage.base, stage)
-        return [*self._ancestry(parent), stage] if parent else [stage]
+        return [*self.ancestry(parent), stage] if parent else [stage]
 
     def images(self) -> list[str]:
         """Return the external images that the target stage needs, as written in the Dockerfile."""
-        references = ((name, stage) for stage in self._needed_stages() for name in self._references(stage))
+        return [name for name in self._external_names() if self.substitutes.get(name) != UNAVAILABLE]
+
+    def _external_names(self) -> list[str]:
+        references = ((name, stage) for stage in self.needed_stages() for name in self._references(stage))
         return sorted({name for name, stage in references if name != "scratch" and not self._stage(name, stage)})
 
     def context_sources(self) -> set[str]:
         """Return what the build copies or mounts of the context, as it is written. ``ONBUILD`` may read more."""
-        return {path for stage in self._needed_stages() for step in stage.instructions for path in context_paths(step)}
+        return {path for stage in self.needed_stages() for step in stage.instructions for path in context_paths(step)}
 
     def own_triggers(self) -> list[str]:
         """Return the ``ONBUILD`` instructions of its own stages that the build runs."""
-        parents = filter(None, (self._stage(stage.base, stage) for stage in self._needed_stages()))
+        parents = filter(None, (self._stage(stage.base, stage) for stage in self.needed_stages()))
         return [step.arguments for parent in parents for step in parent.instructions if step.keyword == "ONBUILD"]
 
     def with_triggers(self, triggers: Mapping[str, Sequence[str]]) -> "Dockerfile":
-        """Return a copy whose stages begin with the ``ONBUILD`` instructions of their base images, given by name."""
+        """Return a copy whose stages begin with the ``ONBUILD`` instructions of their base images, given by name.
+
+        If variables are involved, those of the Dockerfile's own stages are moved to where they run, too.
+        """
         result = Dockerfile(self.path, self.build_args, self.target, self.substitutes, self.text)
         for stage, original in zip(result.stages, self.stages, strict=True):
             if not self._stage(original.base, original):
                 steps = _instructions("\n".join(triggers.get(stage.base, ())).split("\n"), "\\", Path(stage.base))
                 stage.instructions[:0] = [replace(step, line=0) for step in steps]
+        keywords = {step.keyword for stage in self.needed_stages() for step in stage.instructions}
+        if "ARG" in keywords or any(re.match(r"(?i)ARG|ENV|SHELL", trigger) for trigger in self.own_triggers()):
+            result._move_own_triggers()
         return result
+
+    def _move_own_triggers(self) -> None:
+        parents = {stage: parent for stage in self.needed_stages() if (parent := self._stage(stage.base, stage))}
+        for stage, parent in parents.items():
+            stage.instructions[:0] = [
+                replace(step, line=trigger.line)
+                for trigger in parent.instructions
+                if trigger.keyword == "ONBUILD"
+                for step in _instructions([trigger.arguments], self._escape, self.path)
+            ]
+        for parent in parents.values():
+            parent.instructions = [step for step in parent.instructions if step.keyword != "ONBUILD"]
 
     def effective_build_args(self) -> dict[str, str]:
         """Return the build arguments that can affect the build: those that are declared, or need no declaration."""
@@ -232,35 +315,42 @@ class Dockerfile:
 
     def base_image(self) -> str:
         """Return the image that the target stage descends from, as written in the Dockerfile."""
-        return self._ancestry(self._final)[0].base
+        return self.ancestry(self.final_stage)[0].base
 
     def _expanded(self, stage: Stage) -> Iterator[Instruction]:
         """Yield the instructions of a stage and its ancestors, with the variables expanded that the file sets."""
         variables: dict[str, str] = {}
-        for instruction in (step for ancestor in self._ancestry(stage) for step in ancestor.instructions):
+        for instruction in (step for ancestor in self.ancestry(stage) for step in ancestor.instructions):
             if instruction.keyword in ("ARG", "ENV"):
-                variables |= self._assignments(instruction, variables)
+                variables |= self.assignments(instruction, variables)
             yield replace(instruction, arguments=expand(instruction.arguments, variables, keep=True))
 
     def exposed_port(self) -> int:
         """Return the first TCP port that the target stage exposes, or 0."""
-        exposing = (step for step in self._expanded(self._final) if step.keyword == "EXPOSE")
+        exposing = (step for step in self._expanded(self.final_stage) if step.keyword == "EXPOSE")
         ports = (word.strip('"').removesuffix("/tcp") for step in exposing for word in step.arguments.split())
         return next((int(port) for port in ports if port.isdecimal()), 0)
 
     def command(self) -> str:
         """Return the words of the target stage's ``ENTRYPOINT`` and ``CMD``."""
-        last = {step.keyword: step.arguments for step in self._expanded(self._final)}
+        last = {step.keyword: step.arguments for step in self._expanded(self.final_stage)}
         return " ".join(" ".join(_json_form(one)) or one for key in ("ENTRYPOINT", "CMD") if (one := last.get(key)))
 
     def missing_source(self, files: Collection[str]) -> str:
         """Return a path that a ``COPY`` needs and that a context of these ``files`` lacks; "" if there is none."""
-        for step in (step for stage in self._needed_stages() for step in self._expanded(stage)):
+        for step in (step for stage in self.needed_stages() for step in self._expanded(stage)):
             if step.keyword == "COPY" and not step.sources and not step.heredocs:
                 for source in paths_of(step)[:-1]:
                     if not set(source) & set("$*?[") and all(_below(source, name) is None for name in files):
                         return source
         return ""
+
+    def copy(self) -> "Dockerfile":
+        """Return a copy whose stages can be given other instructions."""
+        result = copy.copy(self)
+        result.stages = [replace(stage) for stage in self.stages]
+        result.final_stage = result.stages[self.stages.index(self.final_stage)]
+        return result
 
     def rewritten(
         self, rewrite: Callable[[Instruction, Scope], Instruction | None], environments: Mapping[str, Mapping[str, str]]
@@ -269,16 +359,14 @@ class Dockerfile:
 
         ``environments`` has the variables of each base image, by its name.
         """
-        result = copy.copy(self)
+        result = self.copy()
         preamble = (rewrite(step, Scope("", is_in_image=False, variables=self._globals)) for step in self._preamble)
         result._preamble = list(filter(None, preamble))  # noqa: SLF001 - of this class
-        result.stages = [replace(stage) for stage in self.stages]
-        result._final = result.stages[self.stages.index(self._final)]  # noqa: SLF001 - of this class
-        for stage in self._needed_stages():
-            ancestry, instructions = self._ancestry(stage), []
-            related = (other for other in self._needed_stages() if self._ancestry(other)[0] is ancestry[0])
+        for stage in self.needed_stages():
+            ancestry, instructions = self.ancestry(stage), []
+            related = (other for other in self.needed_stages() if self.ancestry(other)[0] is ancestry[0])
             users = {step.arguments for other in related for step in other.instructions if step.keyword == "USER"}
-            image, is_in_image = ancestry[0].base, stage in self._ancestry(self._final)
+            image, is_in_image = ancestry[0].base, stage in self.ancestry(self.final_stage)
             scope = Scope(image, is_in_image, environments.get(image, {}), is_root=users <= {"root", "0"})
             for ancestor in ancestry:
                 for instruction in ancestor.instructions:
@@ -310,7 +398,7 @@ class Dockerfile:
         if instruction.keyword == "SHELL":
             return replace(scope, shell=tuple(_json_form(instruction.arguments)))
         if instruction.keyword in ("ARG", "ENV"):
-            assigned = self._assignments(instruction, scope.variables, may_be_unset=True)
+            assigned = self.assignments(instruction, scope.variables, may_be_unset=True)
             return replace(scope, variables={**scope.variables, **assigned})
         if instruction.keyword == "WORKDIR":
             return replace(scope, workdir=posixpath.join(scope.workdir, value))
@@ -326,14 +414,14 @@ class Dockerfile:
         that name a package index are declared in every stage, and ``defaults`` in those with a ``RUN``: in one
         instruction if ``is_joined``, since each step takes time.
         """
-        lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
-        for stage in self.stages[: self.stages.index(self._final) + 1]:
+        lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self.needed_stages()
+        for stage in self.stages[: self.stages.index(self.final_stage) + 1]:
             base = stage.base if self._stage(stage.base, stage) else image_ids.get(stage.base, "scratch")
             base = base.lower() if stage in needed else "scratch"
             lines.append(" ".join(["FROM", *stage.flags, base, *(["AS", stage.name] if stage.name else [])]))
             lines += self.added_arguments(stage, defaults or {}, is_joined=is_joined)
             shell = ["/bin/sh", "-c"]
-            for ancestor in self._ancestry(stage) if stage in needed else ():
+            for ancestor in self.ancestry(stage) if stage in needed else ():
                 for instruction in ancestor.instructions:
                     if instruction.keyword == "SHELL":
                         shell = _json_form(instruction.arguments) or shell
@@ -344,7 +432,7 @@ class Dockerfile:
 
     def added_arguments(self, stage: Stage, defaults: Mapping[str, str], *, is_joined: bool = False) -> list[str]:
         """Return the ``ARG`` instructions that ``for_buildah`` adds to a stage."""
-        if stage not in self._needed_stages():
+        if stage not in self.needed_stages():
             return []
         lines = [f"ARG {name}" for name in _INDEX_ARGUMENTS if name in self.build_args]
         if any(instruction.keyword == "RUN" for instruction in stage.instructions):
@@ -368,15 +456,15 @@ class Dockerfile:
         file, a later ``COPY`` replaces it, or its path depends on the base image. Without the ``context``, any
         source of a later ``COPY`` counts as a folder that has such a file.
         """
-        ancestry = self._ancestry(self._final)
+        ancestry = self.ancestry(self.final_stage)
         instructions = [instruction for stage in ancestry for instruction in stage.instructions]
-        for stage in self._needed_stages():
+        for stage in self.needed_stages():
             is_copied_from = any(
                 self._stage(reference, user) is stage
-                for user in self._needed_stages()
+                for user in self.needed_stages()
                 for reference in self._references(user)[user in ancestry :]
             )
-            feeding = (step for ancestor in self._ancestry(stage) for step in ancestor.instructions)
+            feeding = (step for ancestor in self.ancestry(stage) for step in ancestor.instructions)
             if is_copied_from and any(_copied_to(step, name, {}, "/") != [] for step in feeding):
                 return None
         sets_workdir = any(instruction.keyword == "WORKDIR" for instruction in instructions)
@@ -388,7 +476,7 @@ class Dockerfile:
         earlier: list[_Copy] = []
         for instruction in instructions:
             if instruction.keyword in ("ARG", "ENV"):
-                variables |= self._assignments(instruction, variables)
+                variables |= self.assignments(instruction, variables)
             elif instruction.keyword == "WORKDIR":
                 workdir = posixpath.join(workdir, expand(instruction.arguments.strip("\"'"), variables, keep=True))
             elif (copied := _copied_to(instruction, name, variables, workdir)) is None or (
@@ -404,6 +492,21 @@ class Dockerfile:
                     return None
                 earlier += [one for one in copies if is_deleted and one.context]
         return None if any("$" in path for path in paths) else paths
+
+
+def read_text(file: Path) -> str:
+    """Return a Dockerfile's text, whatever its encoding."""
+    _check_size(file.stat().st_size, file)
+    return as_utf8(file.read_bytes()).decode(errors="surrogateescape")
+
+
+def _check_size(size: int, file: Path) -> None:
+    if size > MAX_BYTES:
+        raise InvalidArgumentError(f"{file.name} is larger than {MAX_BYTES >> 20} MiB, the limit for a Dockerfile")
+
+
+def _short_name(image: str) -> str:
+    return re.sub(r"^(docker\.io/)?(library/)?|:latest$", "", image.lower())
 
 
 def find_dockerfile(directory: Path) -> Path | None:

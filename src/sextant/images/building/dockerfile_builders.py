@@ -26,7 +26,9 @@ from sextant.foundation.trees import remove_tree
 from sextant.images.building._context_copy import copy_sources
 from sextant.images.building._features import unsupported_use
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, OccupiedTargets, layers_have
+from sextant.images.building._runtime import runtime_options
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, short_path
+from sextant.images.building._settings import lost_settings, single_ports
 from sextant.images.building._size_limit import remove_build_cache
 from sextant.images.building._unknown_owners import UNKNOWN_OWNER, with_known_owner
 from sextant.images.building._yarn_settings import YARN_FILE
@@ -119,6 +121,7 @@ async def build_dockerfile(
     an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that,
     and the other builders a copy of any.
     """
+    dockerfile.require_contexts()
     builder = await find_builder(dockerfile)
     if not builder:
         raise UnavailableError(
@@ -238,7 +241,7 @@ class _Buildah:
             await self._prefer_overlay()
             await self._create_storage()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
-        dockerfile = dockerfile.with_triggers({name: base.get("OnBuild") or () for name, base in self._bases.items()})
+        dockerfile = dockerfile.with_triggers({name: _first_steps(base) for name, base in self._bases.items()})
         while True:
             with work_directory(work) as attempt:
                 if image := await self._attempt(dockerfile, context, Path(attempt), image_ids, needs_copy=needs_copy):
@@ -277,6 +280,7 @@ class _Buildah:
         options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
+        options += runtime_options()
         options += [*self._cache.builder_options, *self._cache.buildah_options]
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
         options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]
@@ -347,7 +351,7 @@ class _Buildah:
                 self._cache.progress(f"warning: --chown ignores the {kind} {failure[kind]}, which the image lacks")
 
     async def _docker_settings(self, image_id: str, dockerfile: Dockerfile) -> JSONObject:
-        """Return the image's ``ONBUILD``, and its own or inherited ``HEALTHCHECK``: OCI's format has neither."""
+        """Return the settings of the built image that its export would lose."""
         own: JSONObject = {}
         if any(
             step.keyword in ("HEALTHCHECK", "ONBUILD") for stage in dockerfile.stages for step in stage.instructions
@@ -356,9 +360,7 @@ class _Buildah:
             if inspected.code:
                 raise BuildError(f"buildah inspect failed: {inspected.err.decode(errors='replace').strip()}")
             own = orjson.loads(inspected.out)["Docker"]["config"]
-        inherited = self._bases.get(dockerfile.base_image(), {}).get("Healthcheck")
-        settings = {"Healthcheck": own.get("Healthcheck") or inherited, "OnBuild": own.get("OnBuild")}
-        return {key: value for key, value in settings.items() if value}
+        return lost_settings(dockerfile, self._bases.get(dockerfile.base_image(), {}), own)
 
     async def _run_build(self, title: str, command: list[str], show: Progress, *, may_retry: bool) -> bool:
         """Run ``buildah build``. Return False if it failed only because of a build beside it."""
@@ -438,6 +440,9 @@ class _Buildah:
         manifest = parse_manifest((blobs / _hex(index.manifests[0])).read_bytes())
         assert isinstance(manifest, Manifest)
         config = (blobs / _hex(manifest.config)).read_bytes()
+        exposed = (load_object(config, "image config").get("config") or {}).get("ExposedPorts") or {}
+        if (ports := single_ports(exposed)) != exposed:
+            settings = settings | {"ExposedPorts": ports}
         if settings or volumes or not manifest.layers:
             config = _completed(config, settings, volumes)
         content.put(config)
@@ -451,6 +456,12 @@ class _Buildah:
         image = LocalImage(content, Descriptor.of(OCI_MANIFEST, data))
         self._cache.remember_layers(image)
         return image
+
+
+def _first_steps(base: JSONObject) -> list[str]:
+    """Return the instructions that stand for a base image's ``Shell`` and ``OnBuild``, which buildah is not given."""
+    shell = [f"SHELL {orjson.dumps(base['Shell']).decode()}"] if base.get("Shell") else []
+    return [*shell, *(base.get("OnBuild") or ())]
 
 
 def _completed(config: bytes, settings: JSONObject, volumes: Collection[str]) -> bytes:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from sextant._docker.errors import DockerError, InvalidParameterError
 from sextant._docker.files.compression import decompressed
+from sextant.images.building.dockerfile import read_text
 from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 from sextant.images.oci.documents import as_utf8
 from sextant.runtime.unpack.layer import LayerApplier, UnpackLimits
@@ -34,13 +35,40 @@ def read_dockerfile(context: Path, name: str) -> str:
     file = _file(context, name) or (_file(context, "dockerfile") if name == "Dockerfile" else None)
     if file is None:
         raise DockerError(f"Cannot locate specified Dockerfile: {name}")
-    text = as_utf8(file.read_bytes()).decode(errors="surrogateescape")
+    text = read_text(file)
     if not text:
         raise InvalidParameterError(f"the Dockerfile ({name}) cannot be empty")
-    if rules := _file(context, FILE_NAME):
+    if (rules := _file(context, FILE_NAME)) and not _file(context, name + FILE_NAME):
         for ignored in filter(DockerIgnore.load(context).excludes, {file, rules}):
             ignored.unlink()
     return text
+
+
+def own_ignore_rules(context: Path, name: str, *, is_read: bool) -> list[str]:
+    """Return the rules of the Dockerfile's own ignore file, which BuildKit uses in place of ``.dockerignore``.
+
+    Clients of the classic API know only ``.dockerignore``. If the context ``is_read`` by the build, and the client may
+    have left out files that the Dockerfile's own rules let through, the build is refused.
+    """
+    context = context.resolve()
+    own_file = _file(context, name + FILE_NAME)
+    if own_file is None:
+        return []
+    rules = _rules_in(own_file)
+    own = DockerIgnore(context, rules)
+    general_file = _file(context, FILE_NAME)
+    for rule in _rules_in(general_file) if general_file and is_read else ():
+        if not rule.startswith("!") and rule not in rules and not own.excludes(context / rule.lstrip("/")):
+            raise InvalidParameterError(
+                f"the client has left out {rule!r} because of {FILE_NAME}, but {name}{FILE_NAME} applies and lacks "
+                "that rule: add it there, or build with BuildKit"
+            )
+    return rules
+
+
+def _rules_in(file: Path) -> list[str]:
+    lines = os.fsdecode(as_utf8(file.read_bytes())).split("\n")
+    return [line.strip() for line in lines if line.strip() and not line.startswith("#")]
 
 
 def _file(context: Path, name: str) -> Path | None:

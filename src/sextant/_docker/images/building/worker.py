@@ -11,7 +11,7 @@ import msgspec
 import orjson
 
 from sextant._docker.errors import DockerError
-from sextant._docker.images.building.context import read_dockerfile, unpack_context
+from sextant._docker.images.building.context import own_ignore_rules, read_dockerfile, unpack_context
 from sextant._docker.images.building.job import Job
 from sextant._docker.images.building.transcript import Transcript
 from sextant.foundation.errors import SextantError, one_sentence
@@ -69,6 +69,7 @@ async def _build(job: Job, cache: BuildCache) -> None:
     unpack_context(Path(job.archive), unpacked)
     text = read_dockerfile(unpacked, job.dockerfile)
     dockerfile = Dockerfile(Path(job.dockerfile), job.build_args, job.target, text=text)
+    ignored = own_ignore_rules(unpacked, job.dockerfile, is_read=bool(dockerfile.context_sources()))
     transcript = Transcript(dockerfile)
     cache.progress = lambda line: _show(transcript.reword(line))
     # Cache mounts belong to a context's path, so the builds of one Dockerfile take turns at the same.
@@ -79,7 +80,7 @@ async def _build(job: Job, cache: BuildCache) -> None:
             remove_tree(context, ignore_errors=True)
             unpacked.rename(context)
             try:
-                image = await build_dockerfile(dockerfile, context, cache, ignored=())
+                image = await build_dockerfile(dockerfile, context, cache, ignored)
             finally:
                 remove_tree(context)
         _send(image=image.top.digest, parent=dockerfile.base_image())

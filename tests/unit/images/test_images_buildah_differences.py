@@ -1,0 +1,137 @@
+"""Where buildah alone would give another image than BuildKit: variables, named contexts, locks and settings."""
+
+import os
+
+import pytest
+
+from sextant._docker.errors import InvalidParameterError
+from sextant._docker.images.building import context as classic
+from sextant.dev._builds.building import BuildOptions, parse_dockerfile
+from sextant.dev._builds.options import DevOptions
+from sextant.dev._builds.release import read_project
+from sextant.images.building.buildah_dialect import BuildahDialect
+from sextant.images.building.dockerfile import Dockerfile
+from sextant.images.building.dockerfile_builders import build_dockerfile
+from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.errors import InvalidArgumentError
+from tests.support.peers import needs_peer
+from tests.unit.images.test_images_buildkit_results import context, site  # noqa: F401 - fixtures
+
+# ruff: noqa: F811 - the fixtures are arguments
+
+
+def adapted(folder, text, **arguments):
+    dockerfile = Dockerfile(folder / "Dockerfile", arguments, text=text)
+    dialect = BuildahDialect(dockerfile, folder, DockerIgnore(folder), folder, {})
+    return [dialect.as_written(str(step)) for step in dialect.dockerfile.stages[-1].instructions]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_an_argument_passes_to_derived_stages_and_overrides_an_earlier_env(site):
+    text = """FROM base AS first
+ARG REL DIR="/it's"
+ENV MODE=dev KEPT=image
+FROM first
+ARG MODE
+ARG KEPT=step
+ENV MODE=$MODE
+WORKDIR $DIR/src
+RUN echo = $REL $MODE $KEPT $PWD
+"""
+    for release in ("r1", "r2"):
+        dockerfile = Dockerfile(site.context / "Dockerfile", {"REL": release, "MODE": "prod"}, text=text)
+        process = (await build_dockerfile(dockerfile, site.context, site.cache)).config().process
+        assert site.said()[-1] == f"{release} prod step /it's/src"
+        assert sorted(one for one in process["Env"] if "PATH=" not in one) == ["KEPT=image", "MODE=prod"]
+
+
+def test_only_a_step_that_would_see_a_wrong_value_is_corrected(tmp_path):
+    start = "FROM a AS first\nARG A=1\nENV B=2\nFROM first\n"
+    assert adapted(tmp_path, start + "ARG B\nUSER $B\nARG A=3\nRUN x") == ["ARG B", "USER $B", "ARG A=3", "RUN x"]
+    assert adapted(tmp_path, start + "ARG B\nRUN x", B="4") == ["ARG B", "ARG A=1", "ENV B=4", "RUN x", "ENV B=2"]
+    with pytest.raises(InvalidArgumentError, match=r"Dockerfile:6: .* several lines.*BuildKit"):
+        adapted(tmp_path, start + "ARG B\nRUN x", B="4\n5")
+
+
+@pytest.mark.parametrize("start", ["", "FROM a\n"])
+@pytest.mark.parametrize("growth", ["$A$A", "${A//a/aa}", "${B:-$A$A}"])
+def test_variables_that_grow_without_bound_are_refused_with_their_line(tmp_path, start, growth):
+    text = f"{start}ARG A=aaaaaaaa\n" + f"ARG A={growth}\n" * 20 + "FROM a\n" * (not start)
+    with pytest.raises(InvalidArgumentError, match=f"Dockerfile:{21 if start else 19}: the variables expand to more"):
+        Dockerfile(tmp_path / "Dockerfile", text=text)
+
+
+def test_an_oversized_dockerfile_is_refused(tmp_path):
+    (file := tmp_path / "Dockerfile").write_text("FROM a\n" + "USER a\n" * 5000)
+    with pytest.raises(InvalidArgumentError, match="Dockerfile:5001: more than 5000 instructions"):
+        Dockerfile(file)
+    os.truncate(file, 17 << 20)
+    for read in (lambda: Dockerfile(file), lambda: classic.read_dockerfile(tmp_path, file.name)):
+        with pytest.raises(InvalidArgumentError, match="larger than 16 MiB"):
+            read()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "FROM scratch\nCOPY --from=busybox etc/passwd /o",
+        "FROM docker.io/library/busybox:latest",
+        "FROM scratch AS busybox\nFROM scratch\nRUN --mount=from=busybox,target=/m true",
+    ],
+)
+async def test_a_named_context_that_is_a_folder_is_not_taken_for_an_image(tmp_path, text):
+    (tmp_path / "Dockerfile").write_text(text)
+    build = "{context: ., additional_contexts: {busybox: ./sub}}"
+    (tmp_path / "compose.yaml").write_text(f"services: {{web: {{build: {build}}}}}")
+    (source,) = (await read_project(DevOptions(tmp_path, "shop", []), "default")).sources
+    dockerfile = parse_dockerfile(source, BuildOptions())
+    assert dockerfile.images() == []
+    with pytest.raises(InvalidArgumentError, match=r"uses the additional context \S*busybox.*BuildKit"):
+        await build_dockerfile(dockerfile, tmp_path, None)
+
+
+def test_the_classic_api_obeys_a_dockerfiles_own_ignore_file(tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM a")
+    (tmp_path / "Dockerfile.dockerignore").write_text(".env*\r\n")
+    (tmp_path / ".dockerignore").write_text(".env.prod")
+    assert classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=True) == [".env*"]
+    (tmp_path / ".dockerignore").write_text("src")
+    assert classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=False) == [".env*"]
+    with pytest.raises(InvalidParameterError, match="the client has left out 'src'"):
+        classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=True)
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox", "runc")
+async def test_steps_run_with_runc_whatever_buildah_prefers(site, tmp_path, monkeypatch):
+    (tmp_path / "crun").write_text("#!/bin/sh\necho cgroups in hybrid mode not supported >&2\nexit 1")
+    (tmp_path / "crun").chmod(0o755)
+    (tmp_path / "containers.conf").write_text('[engine]\nruntime = "crun"')
+    monkeypatch.setenv("CONTAINERS_CONF", str(tmp_path / "containers.conf"))
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.delenv("BUILDAH_RUNTIME", raising=False)
+    await site.build("FROM base\nRUN echo = ran")
+    assert site.said() == ["ran"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_a_locked_cache_has_only_the_steps_files(site):
+    await site.build("""FROM base
+RUN --mount=type=cache,sharing=locked,target=/c touch /c/own
+RUN --mount=type=cache,target=/c cp -r /c /out && echo = $(ls -A /out)
+""")
+    assert site.said() == ["own"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_the_shell_port_ranges_and_the_start_interval_are_kept(site):
+    text = 'FROM base\nSHELL ["env", "A=own", "sh", "-c"]\nEXPOSE 80-81\nHEALTHCHECK --start-interval=2s CMD true'
+    await site.build(text, "parent")
+    process = (await site.build("FROM parent\nRUN echo = $A")).config().process
+    assert site.said() == ["own"]
+    assert process["Shell"] == ["env", "A=own", "sh", "-c"]
+    assert list(process["ExposedPorts"]) == ["80/tcp", "81/tcp"]
+    assert process["Healthcheck"]["StartInterval"] == 2_000_000_000
