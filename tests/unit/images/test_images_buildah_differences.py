@@ -130,8 +130,40 @@ RUN --mount=type=cache,target=/c cp -r /c /out && echo = $(ls -A /out)
 async def test_the_shell_port_ranges_and_the_start_interval_are_kept(site):
     text = 'FROM base\nSHELL ["env", "A=own", "sh", "-c"]\nEXPOSE 80-81\nHEALTHCHECK --start-interval=2s CMD true'
     await site.build(text, "parent")
-    process = (await site.build("FROM parent\nRUN echo = $A")).config().process
+    process = (await site.build("FROM parent\nRUN echo = $A\nEXPOSE 80/udp\nCMD serve")).config().process
     assert site.said() == ["own"]
     assert process["Shell"] == ["env", "A=own", "sh", "-c"]
-    assert list(process["ExposedPorts"]) == ["80/tcp", "81/tcp"]
+    assert process["Cmd"] == [*process["Shell"], "serve"]
+    assert sorted(process["ExposedPorts"]) == ["80/tcp", "80/udp", "81/tcp"]
     assert process["Healthcheck"]["StartInterval"] == 2_000_000_000
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_a_working_directory_is_made_at_once_for_the_current_user(site):
+    text = """FROM base
+RUN cd / && mkdir old
+WORKDIR /app
+COPY --chown=7 input .
+USER 7:8
+WORKDIR /old
+WORKDIR /a/b
+USER 0
+WORKDIR /c
+"""
+    await site.build(text, "parent")
+    await site.build("FROM parent\nWORKDIR /\nRUN echo = $(stat -c %u:%g:%a /app /old /a /a/b /c)")
+    assert site.said() == ["0:0:755 0:0:755 7:8:755 7:8:755 0:0:755"]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "WORKDIR /app\nWORKDIR sub\nRUN x",
+        "USER app\nWORKDIR /app\nCOPY --chown=app:app . .",
+        "RUN mkdir /app\nUSER 7\nWORKDIR /app",
+        "RUN useradd -m app\nUSER app\nWORKDIR /home/app",
+    ],
+)
+def test_a_working_directory_that_buildah_gets_right_adds_no_step(tmp_path, steps):
+    assert adapted(tmp_path, f"FROM a\n{steps}") == steps.split("\n")

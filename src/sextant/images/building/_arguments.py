@@ -49,7 +49,7 @@ class _Variables:
     def follow(self, stage: Stage) -> list[Instruction]:
         """Go through the next stage, and return its instructions with the corrections."""
         self._buildah_arguments = {}
-        instructions = []
+        instructions: list[Instruction] = []
         for step in stage.instructions:
             self._line = step.line
             instructions += filter(None, map(self._correction, self._names_read_by(step)))

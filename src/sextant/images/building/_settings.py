@@ -1,7 +1,7 @@
 """The settings of an image that buildah drops or stores in another form than BuildKit."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable
 
 from sextant.foundation.go.durations import parse_nanoseconds
 from sextant.foundation.jsonio import JSONObject
@@ -34,7 +34,7 @@ def _start_interval(health_check: Instruction, dockerfile: Dockerfile) -> dict[s
     return {"StartInterval": interval} if interval else {}
 
 
-def single_ports(exposed: Mapping[str, JSONObject]) -> dict[str, JSONObject]:
+def single_ports(exposed: Iterable[str]) -> dict[str, JSONObject]:
     """Return an image's ``ExposedPorts`` with each range replaced by its ports, and protocols in lower case."""
     ports = []
     for name in map(str.lower, exposed):

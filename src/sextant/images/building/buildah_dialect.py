@@ -5,6 +5,7 @@ It also gives compilers the cache mounts that their Dockerfile's author left out
 
 import glob
 import hashlib
+import json
 import os
 import posixpath
 import re
@@ -20,17 +21,20 @@ from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_opt
 from sextant.images.building._references import rewrite_references
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_variables
 from sextant.images.building._stage_mounts import StageMount
-from sextant.images.building.dockerfile import Dockerfile, Instruction, Scope, context_paths, paths_of
+from sextant.images.building._workdirs import Workdirs
+from sextant.images.building.dockerfile import Dockerfile, Instruction, Scope, command_of, context_paths, paths_of
 from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.variables import EXPANDING, expand, with_colon_modifiers
+from sextant.images.building.variables import EXPANDING, evaluate, expand, with_colon_modifiers
 from sextant.images.errors import InvalidArgumentError
 
 KEEPS_VOLUME_WRITES = (1, 38)
 """Older buildah may undo what ``RUN`` writes below a ``VOLUME``, so it is not told of any."""
 _HAS_CACHE_MOUNTS = (1, 24)
+_HAS_BUILD_CONTEXTS = (1, 27)
 _HIDES_LOCK_FILES = (1, 29)
 """Older buildah keeps the lock of a cache in a file among the cached ones."""
 _LOCK_TARGET = "/dev/.cache-lock"
+_PORTS = re.compile(r"\d+(-\d+)?(/\w+)?")
 _HEREDOCS = "sextant-heredocs"
 _HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=.*)")
 """Flags that change nothing here: ``RUN`` has the host's network anyway."""
@@ -53,9 +57,9 @@ class BuildahDialect:
     """Adapts one build of ``dockerfile``. ``bases`` has the process settings of each base image, by its name.
 
     Afterwards ``context`` is the folder to build from, ``options`` are further flags of ``buildah build``, and
-    ``warnings`` say where this ``version`` of buildah may differ from BuildKit. ``volumes`` are to be added to the
-    image. ``base_has`` tells whether a base image has a path. With ``needs_copy``, buildah gets a copy of the context.
-    ``is_occupied`` tells whether an earlier build has found a path before the ``RUN`` in a line.
+    ``warnings`` say where this ``version`` of buildah may differ from BuildKit. ``volumes`` and ``ports`` are to
+    be added to the image. ``base_has`` tells whether a base image has a path. With ``needs_copy``, buildah gets a copy
+    of the context. ``is_occupied`` tells whether an earlier build has found a path before the ``RUN`` in a line.
     """
 
     def __init__(
@@ -78,6 +82,7 @@ class BuildahDialect:
         self._needs_copy, self._needs_link = needs_copy, False
         self._sources: set[str] = set()
         self.volumes: set[str] = set(bases.get(dockerfile.base_image(), {}).get("Volumes") or ())
+        self.ports: set[str] = set()
         runs = (step.line for stage in dockerfile.stages for step in stage.instructions if step.keyword == "RUN")
         self._last_run = max(runs, default=0)
         self._written = dockerfile
@@ -98,6 +103,10 @@ class BuildahDialect:
             name: dict(entry.partition("=")[::2] for entry in base.get("Env") or ()) for name, base in bases.items()
         }
         dockerfile = with_buildkits_variables(dockerfile, environments)
+        if version >= _HAS_BUILD_CONTEXTS:
+            workdirs = Workdirs(dockerfile, bases, self._exists)
+            dockerfile = dockerfile.rewritten(workdirs.rewrite, environments)
+            self.options += workdirs.options(work)
         self.dockerfile = dockerfile.rewritten(self._rewrite, environments)
         if self._has_locks:  # now known, which also changes the cache mounts that come before the first lock
             self._locks_apart = self._names_a_cache and version < _HIDES_LOCK_FILES
@@ -129,14 +138,20 @@ class BuildahDialect:
             if scope.is_in_image:
                 self.volumes.update(expand(path, scope.variables) for path in paths_of(instruction))
             return None
+        if instruction.keyword == "EXPOSE" and scope.is_in_image:  # buildah skips a number that it has for any protocol
+            words = evaluate(instruction.arguments, scope.variables).lower().split()
+            self.ports.update(word if "/" in word else f"{word}/tcp" for word in words if _PORTS.fullmatch(word))
+        if instruction.keyword in ("CMD", "ENTRYPOINT") and scope.shell and instruction.arguments.strip("[ ]"):
+            return replace(instruction, arguments=json.dumps(command_of(instruction, scope.shell)))
         if instruction.keyword != "RUN":
             self._sources.update(context_paths(instruction))
         flags = [flag for flag in instruction.flags if not _HINTS.fullmatch(flag)]
         flags = [flag for flag in flags if expand(flag, scope.variables) != "--chmod="]
         if instruction.keyword == "RUN":
             return self._run(instruction, flags, scope)
+        flags = [self._without_undeclared(flag, scope) for flag in flags]
         if instruction.heredocs:
-            return self._copy_of_heredocs(instruction, scope)
+            return self._copy_of_heredocs(replace(instruction, flags=tuple(flags)), scope)
         if instruction.keyword in EXPANDING:
             text = instruction.arguments
             text = with_colon_modifiers(text, scope.variables, is_json=text.startswith("["))
@@ -144,6 +159,12 @@ class BuildahDialect:
             flags += self._excludes_below_sources(instruction, scope)
             instruction = self._with_cache_mark(instruction, scope)
         return replace(instruction, flags=tuple(flags))
+
+    def _without_undeclared(self, flag: str, scope: Scope) -> str:
+        """Expand an owner or a mode in which buildah would use a build argument that the stage has not declared."""
+        names = set(re.findall(r"\$\{?(\w+)", flag)) if flag.startswith(("--chown", "--chmod")) else set()
+        is_undeclared = any(name in self._written.build_args for name in names.difference(scope.variables))
+        return expand(flag, scope.variables) if is_undeclared else flag
 
     def _with_cache_mark(self, instruction: Instruction, scope: Scope) -> Instruction:
         """Make the text of a step such as ``ENV VERSION=$TAG`` change with the build arguments that it names.

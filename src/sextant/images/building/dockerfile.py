@@ -13,7 +13,7 @@ import os
 import posixpath
 import re
 import shlex
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
@@ -353,7 +353,9 @@ class Dockerfile:
         return result
 
     def rewritten(
-        self, rewrite: Callable[[Instruction, Scope], Instruction | None], environments: Mapping[str, Mapping[str, str]]
+        self,
+        rewrite: Callable[[Instruction, Scope], Instruction | list[Instruction] | None],
+        environments: Mapping[str, Mapping[str, str]],
     ) -> "Dockerfile":
         """Return a copy in which ``rewrite`` has replaced or dropped each instruction that the target needs.
 
@@ -361,7 +363,7 @@ class Dockerfile:
         """
         result = self.copy()
         preamble = (rewrite(step, Scope("", is_in_image=False, variables=self._globals)) for step in self._preamble)
-        result._preamble = list(filter(None, preamble))  # noqa: SLF001 - of this class
+        result._preamble = _flattened(preamble)  # noqa: SLF001 - of this class
         for stage in self.needed_stages():
             ancestry, instructions = self.ancestry(stage), []
             related = (other for other in self.needed_stages() if self.ancestry(other)[0] is ancestry[0])
@@ -372,7 +374,7 @@ class Dockerfile:
                 for instruction in ancestor.instructions:
                     instructions += [rewrite(instruction, scope)] if ancestor is stage else []
                     scope = self._scope_after(instruction, scope)
-            result.stages[self.stages.index(stage)].instructions = list(filter(None, instructions))
+            result.stages[self.stages.index(stage)].instructions = _flattened(instructions)
         return result
 
     def insert_copy(self, origin: str, name: str, *, before: Stage) -> None:
@@ -500,6 +502,10 @@ def read_text(file: Path) -> str:
     return as_utf8(file.read_bytes()).decode(errors="surrogateescape")
 
 
+def _flattened(results: Iterable[Instruction | list[Instruction] | None]) -> list[Instruction]:
+    return [step for result in results if result for step in (result if isinstance(result, list) else [result])]
+
+
 def _check_size(size: int, file: Path) -> None:
     if size > MAX_BYTES:
         raise InvalidArgumentError(f"{file.name} is larger than {MAX_BYTES >> 20} MiB, the limit for a Dockerfile")
@@ -516,6 +522,7 @@ def find_dockerfile(directory: Path) -> Path | None:
 def _platform_arguments() -> dict[str, str]:
     host = host_platform()
     parts = {"PLATFORM": f"{host.os}/{host.architecture}", "OS": host.os, "ARCH": host.architecture}
+    parts["VARIANT"] = host.variant if host.architecture == "arm" else ""
     return {side + name: value for side in ("BUILD", "TARGET") for name, value in parts.items()}
 
 

@@ -308,7 +308,7 @@ class _Buildah:
                 return None
             image_id = targets.last_image if may_delete else (work / "id").read_text().strip()
             settings = await self._docker_settings(image_id, dockerfile)
-            return await self._export(image_id, work / "export", settings, dialect.volumes)
+            return await self._export(image_id, work / "export", settings, dialect)
 
     async def _has_deleted(self, targets: OccupiedTargets, built: Dockerfile) -> bool:
         deleted = await asyncio.to_thread(targets.find_deleted, built)
@@ -424,7 +424,7 @@ class _Buildah:
         (layout / "index.json").write_bytes(write_index([top]))
         await run_step("buildah pull", [*self._command, "pull", f"oci:{layout.name}"], directory=work, env=self._env)
 
-    async def _export(self, image_id: str, layout: Path, settings: JSONObject, volumes: Collection[str]) -> LocalImage:
+    async def _export(self, image_id: str, layout: Path, settings: JSONObject, dialect: BuildahDialect) -> LocalImage:
         """Move the image into the cache, compressing only the layers that are new.
 
         buildah skips a layer if the destination has a blob named by its diff id, so an empty file stands in for each
@@ -441,10 +441,10 @@ class _Buildah:
         assert isinstance(manifest, Manifest)
         config = (blobs / _hex(manifest.config)).read_bytes()
         exposed = (load_object(config, "image config").get("config") or {}).get("ExposedPorts") or {}
-        if (ports := single_ports(exposed)) != exposed:
+        if (ports := single_ports([*exposed, *sorted(dialect.ports)])) != exposed:
             settings = settings | {"ExposedPorts": ports}
-        if settings or volumes or not manifest.layers:
-            config = _completed(config, settings, volumes)
+        if settings or dialect.volumes or not manifest.layers:
+            config = _completed(config, settings, dialect.volumes)
         content.put(config)
         layers = []
         for diff_id, layer in zip(parse_config(config, len(manifest.layers)).diff_ids, manifest.layers, strict=True):

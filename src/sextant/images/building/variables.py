@@ -68,6 +68,11 @@ def evaluate(word: str, variables: Mapping[str, str], escape: str = "\\") -> str
     return "".join(pieces)
 
 
+def escaped(text: str) -> str:
+    """Return a word whose value is ``text``."""
+    return _SPECIAL.sub(r"\\\g<0>", text)
+
+
 def _value_of(reference: re.Match[str], variables: Mapping[str, str], expand_word: Callable[[str], str]) -> str:
     name, modifier = reference["bare"] or reference["name"], reference["modifier"] or "?"
     current, word = variables.get(name, ""), expand_word(reference["word"] or "")
@@ -101,7 +106,7 @@ def with_colon_modifiers(text: str, variables: Mapping[str, str], *, is_json: bo
             return f"${{{name}:{'-' if variables.get(name) == '' else '+'}{word}}}"
         if modifier in ("-", "?"):
             return f"${{{name}}}" if name in variables else f"${{{name}:{modifier}{word}}}"
-        result = _SPECIAL.sub(r"\\\g<0>", expand(match[0], variables))
+        result = escaped(expand(match[0], variables))
         if "\n" in result:
             return match[0]
         if is_json:

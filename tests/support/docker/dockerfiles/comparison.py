@@ -42,6 +42,7 @@ def facts_from(config: dict, layers: list[bytes]) -> Facts:
     process = config["config"]
     facts = {path: entry for path, entry in files.items() if path not in ("/", *RUNTIME_PATHS)}
     facts |= {key: process[key] for key in SETTINGS if process.get(key)}
+    facts.setdefault("WorkingDir", "/")
     facts |= {f"label {key}": value for key, value in (process.get("Labels") or {}).items() if key != BUILDERS_LABEL}
     return facts | {"Env": sorted(process.get("Env") or ()), "author": config.get("author") or ""}
 

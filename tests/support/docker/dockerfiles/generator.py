@@ -29,7 +29,7 @@ METADATA = (
     'ENTRYPOINT ["/bin/env"]',
     "ENTRYPOINT exec env",
     "EXPOSE 80 53/udp",
-    "EXPOSE 8000-8002",
+    "EXPOSE 8000-8002 53",
     "EXPOSE ${PORT:-81}/TCP",
     "STOPSIGNAL SIGINT",
     "HEALTHCHECK --interval=5s --retries=2 CMD true",
@@ -139,6 +139,8 @@ class Generator:
             (
                 f"WORKDIR {self.pick(('/app', 'sub', '/opt/deep/er/', '..', '/w' + self.reference()))}",
                 f"WORKDIR {self.unique('/work')}",
+                f"USER {self.pick(OWNERS)}\nWORKDIR {self.unique('/own')}/below",
+                f"WORKDIR {self.unique('/work')}\nCOPY {self.copy_flags()}src .",
                 f"USER {self.pick((*OWNERS, 'root'))}",
                 f"VOLUME {self.pick(('/data', '/tmp', '/v1 /v2'))}",
                 f'VOLUME ["/v{self.reference()}"]',
@@ -166,7 +168,9 @@ class Generator:
             f"{start}pack.tar.gz {folder}": 1,
             f"COPY --from={origin} {self.copy_flags()}{built} {folder}": 3,
         }
-        return self.random.choices(list(forms), list(forms.values()))[0]
+        line = self.random.choices(list(forms), list(forms.values()))[0]
+        # With --link, BuildKit replaces a link at the destination. Docker follows it, unless it has containerd's store.
+        return line.replace("--link ", "") if folder == "/var/run/" else line
 
     def run(self) -> str:
         output = self.unique("/tmp/out")
