@@ -38,6 +38,15 @@ def test_a_short_round(releases, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("tool", ["docker", "sextant"])
+def test_a_later_container_does_not_stand_in_for_a_restored_one(releases, tmp_path, tool):
+    steps = f"{tool}-up snapshot {tool}-down {tool}-up restore-last-snapshot move docker-up docker-down-v {tool}-up"
+    with new_sequence(Setup(), releases, tmp_path) as sequence:
+        for step in steps.split():
+            sequence.play(step)
+
+
+@pytest.mark.long
 def test_status_and_why_name_the_service_that_a_full_disk_keeps_down(releases, tmp_path):
     with new_sequence(Setup(), releases, tmp_path) as sequence, ThreadPoolExecutor() as pool:
         machine, is_over = sequence.machine, threading.Event()

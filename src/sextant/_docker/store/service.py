@@ -18,6 +18,7 @@ from sextant._docker.model import fields
 from sextant._docker.model.config import merge_image
 from sextant._docker.objects import Records
 from sextant._docker.store.files import ContainerFiles, layer_key
+from sextant.api import _compose_labels as compose
 from sextant.client.retries import retrying
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.errors import SextantError
@@ -30,6 +31,7 @@ from sextant.wire.http.messages import TransportError
 
 logger = logging.getLogger("sextant.docker")
 WAIT_CONDITIONS = ("not-running", "next-exit", "removed")
+_PROJECT_LABELS = ("com.docker.compose.", "sextant.dev/")
 
 
 @dataclass(slots=True)
@@ -40,6 +42,19 @@ class Run:
     task: Task | None = None
     is_stopping: bool = False
     """Whether a client has asked for its end, so that the restart policy does not apply."""
+
+
+def _take_out_of_project(container: Container) -> None:
+    """Leave only its own files to a service's container whose predecessor a restore has brought back.
+
+    Compose would keep the newer of the two, and so give the service that one's anonymous volumes, which have gone.
+    """
+    for config in filter(None, (container.config, container.requested_config)):
+        labels = config.get("Labels") or {}
+        config["Labels"] = {key: value for key, value in labels.items() if not key.startswith(_PROJECT_LABELS)}
+    container.extension = None
+    container.mounts, container.mount_specs, container.resolved_sources = [], {}, {}
+    container.host_config |= {"Binds": None, "Mounts": None, "VolumesFrom": None}
 
 
 class ContainerStore:
@@ -84,6 +99,8 @@ class ContainerStore:
 
     async def _adopt(self, orphan: Container) -> None:
         """Record a container again. It counts as never started, so nothing restarts or removes it."""
+        if orphan.name in self.names and compose.SERVICE in orphan.labels:
+            _take_out_of_project(orphan)
         self._enter_name(orphan)
         logger.warning("container %s had files but no record: it is listed again, and not started", orphan.name)
         orphan.state = State()
