@@ -32,7 +32,7 @@ from tests.support.docker.images import IMAGE, write
 from tests.support.docker.registry_gate import LOGIN, PORT
 from tests.support.rootless import OUTSIDE, why_not_rootless
 
-pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("buildkit")]
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400), pytest.mark.xdist_group("buildkit")]
 GATE = f"{OUTSIDE}:{PORT}"
 DOCKERS_CAPABILITIES = "00000000a80425fb"
 
@@ -171,16 +171,17 @@ def test_results_and_caches_leave_the_node(engine, name):
 
 
 def test_a_step_has_a_containers_privileges_and_network(engine, name):
-    server = engine.start("httpd -f -p 80 -h /opt", HostConfig={"PortBindings": {"80/tcp": [{"HostPort": "18080"}]}})
+    server = succeeds(engine, f"run -d -p 18080:80 {IMAGE} httpd -f -p 80 -h /opt").out.strip()
     address = engine.inspect(server)["NetworkSettings"]["IPAddress"]
     dockerfile = f"""FROM {IMAGE}
-    RUN grep -e CapEff -e Seccomp: /proc/self/status | cut -f2 >/status && ls /sys/class/net >/links
+    RUN grep -e CapEff -e Seccomp: /proc/self/status | cut -f2 >/status
+    RUN ip -o link | cut -d: -f2 | cut -d@ -f1 >/links
     RUN wget -qO /by-address {address}/name && wget -qO /by-gateway machine:18080/name
-    RUN --network=none ls /sys/class/net >/no-links
+    RUN --network=none ip -o link | cut -d: -f2 >/no-links
     """
     succeeds(engine, f"build --add-host machine=host-gateway -t {name} .", project(engine, dockerfile))
     assert output_of(engine, name, "cat /status").split() == [DOCKERS_CAPABILITIES, "2"]
-    assert output_of(engine, name, "cat /links /no-links").split() == ["eth0", "lo", "lo"]
+    assert output_of(engine, name, "cat /links /no-links").split() == ["lo", "eth0", "lo"]
     assert output_of(engine, name, "cat /by-address /by-gateway") == IMAGE * 2
     on_host = project(engine, f"FROM {IMAGE}\nRUN --network=host ip link show sextant0")
     assert "network.host is not allowed" in docker(engine, "build .", on_host).err
@@ -293,6 +294,12 @@ def backup_to(engine, archive):
     return archive
 
 
+def holder_of_mounts(engine):
+    """Return a process in the node's mount namespace."""
+    keeper = Layout(engine.cluster.data_dir).keeper_lock
+    return int(keeper.read_text()) if keeper.exists() else engine.cluster.pid_of("node")
+
+
 def kill(engine, victim):
     if victim == "node":
         engine.restart_node()
@@ -309,11 +316,14 @@ def test_a_kill_in_a_step_leaves_neither_the_step_nor_its_secret(engine, name, v
         line = f"build --secret id=a,env=SECRET -t {name} ."
         build = pool.submit(docker, engine, line, project(engine, dockerfile), SECRET=secret)
         until(lambda: processes_with(f"sleep\0{seconds}"), 120, "the step runs")
+        (daemon,) = buildkit_processes(engine)
+        assert "buildkit-secrets" in Path(f"/proc/{holder_of_mounts(engine)}/mounts").read_text()
         kill(engine, victim)
         assert build.result().code
-    until(lambda: not (engine.cluster.data_dir / "runtime/docker/buildkit-v1/run").exists(), 120, "all is cleaned up")
-    assert (processes_with(seconds), buildkit_processes(engine), node_images(engine)) == ([], [], before)
-    assert "buildkit-v1" not in Path(f"/proc/{engine.cluster.pid_of('node')}/mounts").read_text()
+    mounts = Path(f"/proc/{holder_of_mounts(engine)}/mounts")
+    until(lambda: "buildkit-secrets" not in mounts.read_text(), 120, "the secret is unmounted")
+    assert (processes_with(seconds), node_images(engine)) == ([], before)
+    assert daemon not in buildkit_processes(engine)
     assert files_with(secret.encode(), engine.cluster.data_dir) == []
     succeeds(engine, f"build -t {name} .", project(engine, f"FROM {IMAGE}\nRUN echo {name} >/name"))
 

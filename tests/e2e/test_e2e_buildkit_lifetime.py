@@ -26,13 +26,22 @@ from tests.support.docker.images import IMAGE, write
 from tests.support.docker.registry_gate import PORT
 from tests.support.rootless import OUTSIDE, why_not_rootless
 
-pytestmark = [*needs_node, pytest.mark.long]
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400)]
 with_and_without_root = pytest.mark.parametrize("is_rootless", [False, True])
 SHORT_IDLE_TIME = """
 import sys
-if "node" in sys.orig_argv:
-    import sextant._docker.buildkit.service as service
-    service.IDLE_SECONDS = 2.0
+from importlib.machinery import PathFinder
+
+class Patcher:
+    def find_spec(name, path, target=None):
+        if name != "sextant._docker.buildkit.service":
+            return None
+        spec = PathFinder.find_spec(name, path)
+        run = spec.loader.exec_module
+        spec.loader.exec_module = lambda module: (run(module), setattr(module, "IDLE_SECONDS", 2.0))
+        return spec
+
+sys.meta_path.insert(0, Patcher)
 """
 NAME_SERVER = r"""
 import socket

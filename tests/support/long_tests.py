@@ -20,6 +20,7 @@ PACKAGE = "src/sextant/"
 WORDS = {
     "_compose": "ownership",
     "_diagnosis": "why",
+    "_docker/buildkit": "buildkit",
     "addons": "camera delivery inference instrumentation pipelines policies supply_chain tracing",
     "api": "kubectl invalid_input python_client",
     "apiserver": "kubectl key_rotation kubernetes_versions logins python_client security",

@@ -53,6 +53,25 @@ async def served():
         await server.stop()
 
 
+async def test_unknown_methods_go_to_one_handler():
+    async def echo(call):
+        async for message in call:
+            yield call.method.encode() + message
+
+    services = Services()
+    services.unary("/t.S/M", lambda request, call: request)
+    services.unknown_methods(echo)
+    async with StandaloneHost("grpc") as host:
+        server = GrpcServer(services, [TCPListener()])
+        await server.start(host)
+        channel = GrpcChannel(f"127.0.0.1:{server.addresses[0][1]}")
+        replies = [await channel.unary(method, b"!") for method in ("/t.S/M", "/t.S/N", "/other.S/M")]
+        await channel.close()
+        await server.stop()
+    assert replies == [b"!", b"/t.S/N!", b"/other.S/M!"]
+    assert services.methods == ["/t.S/M"]
+
+
 async def test_health_checks(served):
     channel, health = served
     assert await channel.unary("/grpc.health.v1.Health/Check", b"") == field(1, Serving.SERVING)

@@ -103,9 +103,10 @@ async def _log_output(output: asyncio.StreamReader) -> str:
         if not line:
             return failure or "see the node's log"
         text = line.decode(errors="replace").strip()
+        is_noise = bool(failure) or _AT_EACH_START in text  # a stack trace follows the error, even at a normal stop
+        logger.log(logging.DEBUG if is_noise else logging.INFO, "%s", text)
         if text.startswith("buildkitd: "):
             failure = text.removeprefix("buildkitd: ")
-        logger.log(logging.DEBUG if _AT_EACH_START in text else logging.INFO, "%s", text)
 
 
 async def _wait_until_ready(process: Process, clock: Clock) -> None:

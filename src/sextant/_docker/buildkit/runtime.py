@@ -46,7 +46,7 @@ class Runtime:
         for container in (await self._call("Containers", "List"))["containers"]:
             if not container["labels"] and _has_hosts_file_in(root, container):
                 with suppress(GrpcError):  # it has no task, or one that has ended; otherwise the deletion fails
-                    await self._call("Tasks", "Kill", containerId=container["id"], signal=signal.SIGKILL, all=True)
+                    await self._call("Tasks", "Kill", containerId=container["id"], signal=signal.SIGKILL)
                     await self._call("Tasks", "Wait", containerId=container["id"])
                 await self._call_if_found("Tasks", "Delete", containerId=container["id"])
                 await self._call_if_found("Containers", "Delete", id=container["id"])

@@ -1,8 +1,10 @@
 """Writes ``buildkitd.toml`` from the node's own configuration."""
 
 import json
+import logging
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 from sextant._docker.buildkit.programs import state_directory
@@ -16,6 +18,8 @@ from sextant.images.remote.resolver import is_loopback
 from sextant.runtime._containerd.protocol import CRI_NAMESPACE
 from sextant.runtime.plugins.graph import Plugins
 from sextant.runtime.spec import apparmor
+
+logger = logging.getLogger("sextant.docker.buildkit")
 
 _HOST_GATEWAY_LABEL = "org.mobyproject.buildkit.worker.moby.host-gateway-ip"
 _SPARE_NAMESPACES = 2
@@ -90,11 +94,18 @@ def _registries(daemon: Daemon) -> dict[str, JSONObject]:
         for host in hosts_of(name, directories, plain_http=is_insecure):
             if host.serves(name):
                 tables.setdefault(name, {}).update(_connection(host))
-            elif RESOLVE in host.capabilities and host.path.startswith("/v2"):  # BuildKit can express no other mirror
+            elif RESOLVE in host.capabilities and host.path.startswith("/v2"):
                 mirrors = tables.setdefault(name, {}).setdefault("mirrors", [])
                 mirrors.append(host.host + host.path.removeprefix("/v2"))
                 tables.setdefault(host.host, {}).update(_connection(host))
+            else:
+                _warn_of_mirror(name, host.origin + host.path)
     return tables
+
+
+@cache
+def _warn_of_mirror(registry: str, url: str) -> None:
+    logger.warning("BuildKit does not use %s for %s: its mirrors must resolve tags, and be below /v2", url, registry)
 
 
 def _configured_registries(directories: tuple[Path, ...]) -> Iterator[str]:

@@ -17,7 +17,7 @@ def docker_host(data_dir: Path, no_install: bool) -> int:
 
     \b
     Examples:
-      DOCKER_HOST=$(sextant docker-host) && export DOCKER_HOST DOCKER_BUILDKIT=0
+      DOCKER_HOST=$(sextant docker-host) && export DOCKER_HOST
     """
     from sextant._compose.link.starting import start_engine
 
