@@ -50,6 +50,7 @@ def test_only_a_step_that_would_see_a_wrong_value_is_corrected(tmp_path):
     start = "FROM a AS first\nARG A=1\nENV B=2\nFROM first\n"
     assert adapted(tmp_path, start + "ARG B\nUSER $B\nARG A=3\nRUN x") == ["ARG B", "USER $B", "ARG A=3", "RUN x"]
     assert adapted(tmp_path, start + "ARG B\nRUN x", B="4") == ["ARG B", "ARG A=1", "ENV B=4", "RUN x", "ENV B=2"]
+    assert adapted(tmp_path, "FROM a AS first\nENV B=2\nARG B=3\nRUN x\nFROM first\nRUN y") == ["ENV B=2", "RUN y"]
     with pytest.raises(InvalidArgumentError, match=r"Dockerfile:6: .* several lines.*BuildKit"):
         adapted(tmp_path, start + "ARG B\nRUN x", B="4\n5")
 

@@ -1,8 +1,8 @@
 """Gives each step under buildah the variables that it has under BuildKit.
 
 BuildKit has one set of variables. The last ``ARG`` or ``ENV`` of a name wins, and a stage begins with all variables of
-the stage that it is based on. buildah has two sets: ``ENV`` always wins, and older releases forget the arguments at
-each ``FROM``.
+the stage that it is based on; there, that stage's ``ENV`` wins again. buildah has two sets: ``ENV`` always wins, and
+older releases forget the arguments at each ``FROM``.
 
 This module follows both models through a Dockerfile. Where a step would see a wrong value, an ``ARG`` or ``ENV`` with
 the right one is put before it, and a last ``ENV`` restores what the image is to keep. Other Dockerfiles stay as they
@@ -49,6 +49,7 @@ class _Variables:
     def follow(self, stage: Stage) -> list[Instruction]:
         """Go through the next stage, and return its instructions with the corrections."""
         self._buildah_arguments = {}
+        self._values |= self._image_environment
         instructions: list[Instruction] = []
         for step in stage.instructions:
             self._line = step.line
@@ -66,7 +67,7 @@ class _Variables:
     def _names_read_by(self, step: Instruction) -> Iterable[str]:
         if step.keyword == "RUN":
             return self._values
-        text = " ".join([*step.flags, step.arguments]) if step.keyword in EXPANDING else ""
+        text = str(step) if step.keyword in EXPANDING else ""
         return [name for name in re.findall(r"\$\{?(\w+)", text) if name in self._values]
 
     def _assign(self, step: Instruction) -> None:

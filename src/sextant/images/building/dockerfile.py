@@ -370,9 +370,13 @@ class Dockerfile:
             users = {step.arguments for other in related for step in other.instructions if step.keyword == "USER"}
             image, is_in_image = ancestry[0].base, stage in self.ancestry(self.final_stage)
             scope = Scope(image, is_in_image, environments.get(image, {}), is_root=users <= {"root", "0"})
+            environment = dict(scope.variables)
             for ancestor in ancestry:
+                scope = replace(scope, variables={**scope.variables, **environment})  # which ends an ARG's override
                 for instruction in ancestor.instructions:
                     instructions += [rewrite(instruction, scope)] if ancestor is stage else []
+                    if instruction.keyword == "ENV":
+                        environment |= self.assignments(instruction, scope.variables)
                     scope = self._scope_after(instruction, scope)
             result.stages[self.stages.index(stage)].instructions = _flattened(instructions)
         return result
