@@ -12,7 +12,7 @@ from tests.support.peers import needs_peer
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
-SEEDS = (3, 11, 37, 2041)
+SEEDS = (3, 11, 37, 2041, 3031)
 
 
 @needs_peer("buildah")

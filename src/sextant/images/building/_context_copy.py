@@ -27,6 +27,7 @@ def copy_sources(context: Path, sources: Iterable[str], destination: Path, ignor
     for path in paths:
         if paths.isdisjoint(path.parents):
             copy_visible(path, destination / path.relative_to(context), ignore)
+    destination.chmod(0o755)  # as in BuildKit, so that any user can read a mount of it
 
 
 def paths_matching(context: Path, source: str) -> list[str]:

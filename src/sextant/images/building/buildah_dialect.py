@@ -10,6 +10,7 @@ import os
 import posixpath
 import re
 import shlex
+import stat
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -272,7 +273,7 @@ class BuildahDialect:
                 self._stage_mounts[line, mount.get("target", "")] = StageMount(line, name, source, name)
         else:  # buildah would show ignored files, and follow a link that has taken the source's place
             self._sources.add(glob.escape(source))
-            self._needs_copy |= bool(source) or self._ignore.has_rules
+            self._needs_copy |= bool(source) or self._ignore.has_rules or not path.stat().st_mode & stat.S_IROTH
 
     def _stage_for_mount(self, mount: dict[str, str], line: int) -> str:
         """Note a writable mount of a stage or an image, and return what it is to be mounted from."""

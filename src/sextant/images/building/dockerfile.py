@@ -18,15 +18,22 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
 
+from sextant.images.building._syntax import (
+    HEREDOC,
+    WORD,
+    check_size,
+    escape_character,
+    json_form,
+    read_heredoc,
+    read_text,
+    with_joined_markers,
+)
 from sextant.images.building.run_inputs import compiles_on_install, may_consume
 from sextant.images.building.variables import EXPANDING, ExpansionError, check_expansion, evaluate, expand
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 from sextant.images.oci.platform import host_platform
 
 FILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
-MAX_BYTES = 16 << 20
-"""The size of the largest Dockerfile, as in BuildKit."""
 UNAVAILABLE = ""
 """The substitute for a named context that cannot be supplied, such as a folder. A build that uses it is refused."""
 _MAX_INSTRUCTIONS = 5000
@@ -36,11 +43,7 @@ _KEYWORDS = frozenset(
 )
 _INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
 _PREDEFINED_ARGUMENT = re.compile(r"(?i:(https?|ftp|no|all)_proxy)|BUILDKIT_\w+|SOURCE_DATE_EPOCH")
-_DIRECTIVE = re.compile(r"#\s*(syntax|escape|check)\s*=\s*(\S.*?)\s*", re.IGNORECASE)
 _FLAG = re.compile(r"(--\S+)\s*")
-_WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
-_HEREDOC = re.compile(r"""\d*<<(-?)(["']?)([^<\s"']+)\2""")
-_SPACED_HEREDOC_OR_WORD = re.compile(rf"(\d*<<)[ \t]+(?!-)({_WORD.pattern})|{_WORD.pattern}")
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
 _TAR_ARCHIVE = re.compile(r"^(?!https?://).*\.(tar(\.\w+)?|t[gbx]z2?)$")  # ADD does not unpack a download
 _SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")
@@ -126,9 +129,9 @@ class Dockerfile:
         self.path, self.build_args, self.target = path, dict(build_args or {}), target
         self.substitutes = dict(substitutes or {})
         self.text = text or read_text(path)
-        _check_size(len(self.text), path)
+        check_size(len(self.text), path)
         lines = self.text.replace("\r\n", "\n").split("\n")
-        self._escape = _escape_character(lines)
+        self._escape = escape_character(lines)
         self._globals = _platform_arguments()
         self._preamble: list[Instruction] = []
         self.stages: list[Stage] = []
@@ -211,7 +214,7 @@ class Dockerfile:
 
         An argument that gets no value is empty or, if it ``may_be_unset``, left out.
         """
-        words = [word.partition("=") for word in _WORD.findall(instruction.arguments)]
+        words = [word.partition("=") for word in WORD.findall(instruction.arguments)]
         if instruction.keyword == "ENV" and words and not words[0][1]:  # the legacy form: ENV NAME VALUE
             words = [(words[0][0], "=", instruction.arguments.removeprefix(words[0][0]).strip())]
         overrides = self.build_args if instruction.keyword == "ARG" else {}
@@ -308,7 +311,7 @@ class Dockerfile:
         """Return the build arguments that can affect the build: those that are declared, or need no declaration."""
         steps = [*self._preamble, *(step for stage in self.stages for step in stage.instructions)]
         declarations = (step.arguments for step in steps if step.keyword in ("ARG", "ONBUILD"))
-        declared = {word.partition("=")[0] for text in declarations for word in _WORD.findall(text)}
+        declared = {word.partition("=")[0] for text in declarations for word in WORD.findall(text)}
         declared |= {*_INDEX_ARGUMENTS, *self._globals}
         arguments = self.build_args.items()
         return {name: value for name, value in arguments if name in declared or _PREDEFINED_ARGUMENT.fullmatch(name)}
@@ -334,7 +337,7 @@ class Dockerfile:
     def command(self) -> str:
         """Return the words of the target stage's ``ENTRYPOINT`` and ``CMD``."""
         last = {step.keyword: step.arguments for step in self._expanded(self.final_stage)}
-        return " ".join(" ".join(_json_form(one)) or one for key in ("ENTRYPOINT", "CMD") if (one := last.get(key)))
+        return " ".join(" ".join(json_form(one)) or one for key in ("ENTRYPOINT", "CMD") if (one := last.get(key)))
 
     def missing_source(self, files: Collection[str]) -> str:
         """Return a path that a ``COPY`` needs and that a context of these ``files`` lacks; "" if there is none."""
@@ -402,7 +405,7 @@ class Dockerfile:
         value = expand(instruction.arguments.strip("\"'"), scope.variables, keep=True)
         scope = replace(scope, earlier=(*scope.earlier, (instruction, replace(scope, earlier=()))))
         if instruction.keyword == "SHELL":
-            return replace(scope, shell=tuple(_json_form(instruction.arguments)))
+            return replace(scope, shell=tuple(json_form(instruction.arguments)))
         if instruction.keyword in ("ARG", "ENV"):
             assigned = self.assignments(instruction, scope.variables, may_be_unset=True)
             return replace(scope, variables={**scope.variables, **assigned})
@@ -430,7 +433,7 @@ class Dockerfile:
             for ancestor in self.ancestry(stage) if stage in needed else ():
                 for instruction in ancestor.instructions:
                     if instruction.keyword == "SHELL":
-                        shell = _json_form(instruction.arguments) or shell
+                        shell = json_form(instruction.arguments) or shell
                     if ancestor is stage:
                         flags = tuple(self._flags_for_buildah(instruction, stage, image_ids))
                         lines.append(str(_without_heredocs(replace(instruction, flags=flags), shell)))
@@ -500,19 +503,8 @@ class Dockerfile:
         return None if any("$" in path for path in paths) else paths
 
 
-def read_text(file: Path) -> str:
-    """Return a Dockerfile's text, whatever its encoding."""
-    _check_size(file.stat().st_size, file)
-    return as_utf8(file.read_bytes()).decode(errors="surrogateescape")
-
-
 def _flattened(results: Iterable[Instruction | list[Instruction] | None]) -> list[Instruction]:
     return [step for result in results if result for step in (result if isinstance(result, list) else [result])]
-
-
-def _check_size(size: int, file: Path) -> None:
-    if size > MAX_BYTES:
-        raise InvalidArgumentError(f"{file.name} is larger than {MAX_BYTES >> 20} MiB, the limit for a Dockerfile")
 
 
 def _short_name(image: str) -> str:
@@ -528,15 +520,6 @@ def _platform_arguments() -> dict[str, str]:
     parts = {"PLATFORM": f"{host.os}/{host.architecture}", "OS": host.os, "ARCH": host.architecture}
     parts["VARIANT"] = host.variant if host.architecture == "arm" else ""
     return {side + name: value for side in ("BUILD", "TARGET") for name, value in parts.items()}
-
-
-def _escape_character(lines: list[str]) -> str:
-    for line in lines:
-        if not (directive := _DIRECTIVE.fullmatch(line.strip())):
-            break
-        if directive[1].lower() == "escape" and directive[2] == "`":
-            return "`"
-    return "\\"
 
 
 def _instructions(lines: list[str], escape: str, path: Path) -> Iterator[Instruction]:
@@ -558,39 +541,19 @@ def _instructions(lines: list[str], escape: str, path: Path) -> Iterator[Instruc
         while flag := _FLAG.match(arguments):
             flags.append(flag[1])
             arguments = arguments[flag.end() :]
-        has_heredocs = keyword in ("RUN", "COPY", "ADD") and not _json_form(arguments)
+        has_heredocs = keyword in ("RUN", "COPY", "ADD") and not json_form(arguments)
         if has_heredocs and "<<" in arguments:
-            arguments = _with_joined_markers(arguments, lines[number:])
-        markers = filter(None, map(_HEREDOC.fullmatch, _WORD.findall(arguments))) if has_heredocs else ()
-        heredocs = tuple(_read_heredoc(marker, numbered, f"{path}:{start}") for marker in markers)
+            arguments = with_joined_markers(arguments, lines[number:])
+        markers = filter(None, map(HEREDOC.fullmatch, WORD.findall(arguments))) if has_heredocs else ()
+        heredocs = tuple(read_heredoc(marker, numbered, f"{path}:{start}") for marker in markers)
         yield Instruction(start, keyword, tuple(flags), arguments, heredocs)
-
-
-def _with_joined_markers(arguments: str, following: list[str]) -> str:
-    """Write ``<< EOF`` as ``<<EOF`` if one of the ``following`` lines ends it. A shift, ``$(( 1 << 2 ))``, stays."""
-
-    def join(match: re.Match[str]) -> str:
-        marker = _HEREDOC.fullmatch(match[1] + match[2]) if match[1] else None
-        return marker[0] if marker and marker[3] in following else match[0]
-
-    return _SPACED_HEREDOC_OR_WORD.sub(join, arguments)
-
-
-def _read_heredoc(marker: re.Match[str], numbered: Iterator[tuple[int, str | None]], place: str) -> tuple[str, str]:
-    body = ""
-    for _, line in numbered:
-        if line is not None:
-            if (text := line.lstrip("\t") if marker[1] else line) == marker[3]:
-                return body, text
-            body += f"{text}\n"
-    raise InvalidArgumentError(f"{place}: the here-document {marker[3]} does not end")
 
 
 def _without_heredocs(instruction: Instruction, shell: list[str]) -> Instruction:
     if instruction.keyword != "RUN" or not instruction.heredocs:
         return instruction
     script = str(replace(instruction, flags=())).removeprefix("RUN ")
-    if _HEREDOC.fullmatch(instruction.arguments):
+    if HEREDOC.fullmatch(instruction.arguments):
         script = instruction.heredocs[0][0]
         if script.startswith("#!"):  # a program of its own, read from a descriptor so that it needs no file
             interpreter = script[2:].partition("\n")[0]
@@ -600,20 +563,11 @@ def _without_heredocs(instruction: Instruction, shell: list[str]) -> Instruction
 
 def command_of(run: Instruction, shell: Sequence[str]) -> list[str]:
     """Return the program and arguments that a ``RUN`` starts."""
-    return _json_form(_without_heredocs(run, list(shell)).arguments) or [*shell, run.arguments]
-
-
-def _json_form(arguments: str) -> list[str]:
-    """Parse an instruction's exec form, ``["a", "b"]``; return an empty list for the shell form."""
-    try:
-        words = json.loads(arguments) if arguments.startswith("[") else []
-    except (ValueError, RecursionError):
-        return []
-    return words if all(isinstance(word, str) for word in words) else []
+    return json_form(_without_heredocs(run, list(shell)).arguments) or [*shell, run.arguments]
 
 
 def paths_of(instruction: Instruction) -> list[str]:
-    return _json_form(instruction.arguments) or [word.strip("\"'") for word in _WORD.findall(instruction.arguments)]
+    return json_form(instruction.arguments) or [word.strip("\"'") for word in WORD.findall(instruction.arguments)]
 
 
 def context_paths(instruction: Instruction) -> list[str]:
@@ -693,5 +647,5 @@ def _may_change(instruction: Instruction, paths: list[str], *, has_hooks: bool) 
     """Whether an instruction can read the files at ``paths``, or names one of them as its destination."""
     if instruction.keyword in ("COPY", "ADD"):
         return any(instruction.arguments.rstrip('"]').endswith(posixpath.basename(path)) for path in paths)
-    script = " ".join(_json_form(instruction.arguments)) or instruction.arguments
+    script = " ".join(json_form(instruction.arguments)) or instruction.arguments
     return instruction.keyword == "RUN" and any(may_consume(script, path, has_hooks=has_hooks) for path in paths)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from sextant._docker.errors import DockerError, InvalidParameterError
 from sextant._docker.files.compression import decompressed
-from sextant.images.building.dockerfile import read_text
+from sextant.images.building._syntax import read_text
 from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 from sextant.images.oci.documents import as_utf8
 from sextant.runtime.unpack.layer import LayerApplier, UnpackLimits
