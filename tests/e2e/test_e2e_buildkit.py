@@ -18,6 +18,7 @@ from sextant.cluster.layout import Layout
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from tests.support.clusters import needs_node, until
 from tests.support.docker.buildkit import (
+    CLIENT,
     buildkit_engine,
     buildkit_processes,
     docker,
@@ -37,7 +38,7 @@ GATE = f"{OUTSIDE}:{PORT}"
 DOCKERS_CAPABILITIES = "00000000a80425fb"
 
 
-@pytest.fixture(scope="module", params=["root", pytest.param("rootless", marks=pytest.mark.long)])
+@pytest.fixture(scope="module", params=["root", "rootless"])
 def engine(request):
     if request.param == "rootless" and (reason := why_not_rootless()):
         pytest.skip(reason)
@@ -76,7 +77,7 @@ def node_images(engine):
     return sorted(engine.cluster.sextant("image ls").lines)
 
 
-@pytest.mark.ci
+@pytest.mark.parametrize("engine", [pytest.param("root", marks=pytest.mark.ci), "rootless"], indirect=True)
 def test_docker_build_needs_only_the_engines_address(engine, name):
     folder = project(engine, "FROM alpine\nCOPY file /\nRUN cat /opt/name /file >/both", file=" sent")
     built = succeeds(engine, f"build -t {name} --iidfile id .", folder)
@@ -98,6 +99,17 @@ def test_compose_and_bake_build(engine, name):
     succeeds(engine, "compose down", folder)
     succeeds(engine, "buildx bake", folder, WORD="baked")
     assert output_of(engine, name, "cat /word") == "baked\n"
+
+
+def test_the_link_passes_buildkits_flags(engine, name):
+    folder = project(engine, f"FROM {IMAGE}\nRUN --mount=type=secret,id=a wc -c </run/secrets/a >/size", a="four")
+    (folder / "docker").symlink_to(Path(sys.executable).with_name("sextant"))
+    succeeds(engine, "version")
+    variables = [f"PATH={CLIENT.parent}:{os.environ['PATH']}", f"SEXTANT_DATA_DIR={engine.cluster.data_dir}"]
+    command = ["env", *variables, f"{folder}/docker", "build", f"--secret=id=a,src={folder}/a", "-t", name, str(folder)]
+    result = engine.cluster.run(command, env={"DOCKER_CONFIG": engine.variables["DOCKER_CONFIG"]}, timeout=300)
+    assert result.code == 0, result.err
+    assert output_of(engine, name, "cat /size") == "4\n"
 
 
 def test_a_pod_runs_the_image_at_once(engine, name):

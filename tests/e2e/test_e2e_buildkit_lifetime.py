@@ -116,6 +116,18 @@ def test_without_buildkit_a_build_names_the_cause_and_the_remedy(tmp_path):
         assert "could not be pulled" in engine.cluster.sextant("doctor", timeout=200).out
 
 
+def test_the_cache_keeps_to_its_limit():
+    with engine_with("SEXTANT_BUILD_CACHE_GIB=1") as engine:
+        folder = project(engine, f"FROM {IMAGE}\nRUN --mount=type=cache,target=/c fallocate -l 1100M /c/large")
+        succeeds(engine, "build .", folder)
+
+        def cached_bytes():
+            return sum(record["Size"] for record in engine.ok("GET", "/system/df", type="build-cache")["BuildCache"])
+
+        until(lambda: cached_bytes() < 1 << 30, 200, "BuildKit has collected")
+        until(lambda: not any(engine.cluster.data_dir.glob("runtime/snapshots/*/fs/large")), 60, "the disk is freed")
+
+
 def test_buildkit_can_be_turned_off():
     with engine_with("SEXTANT_BUILDER=buildah") as engine:
         assert "SEXTANT_BUILDER=buildah" in docker(engine, "build .", project(engine, f"FROM {IMAGE}")).err
