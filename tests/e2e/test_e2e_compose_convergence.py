@@ -112,8 +112,9 @@ def test_up_builds_again_after_the_image_was_removed(compose):
     compose("down")
     assert "Built" not in compose("create").err
     compose("down")
-    with pytest.raises(EngineError, match="sextant image rm"):
-        engine_of(compose).delete(f"/images/{compose.name}-web")
+    engine_of(compose).delete(f"/images/{compose.name}-web")
+    assert "Built" in compose("create").err
+    compose("down")
     assert compose.cluster.sextant("image rm", f"{compose.name}-web").code == 0
     assert "Built" in compose("up -d").err
     assert engine_of(compose).get(f"/images/{compose.name}-web/json")["Id"]
