@@ -43,7 +43,7 @@ def test_a_process_tells_what_it_uses():
     values = {}
     for line in process_lines():
         if not line.startswith("#"):
-            name, value = line.split()
+            name, value = line.rsplit(maxsplit=1)
             values[name] = float(value)
     pages = [int(word) for word in Path("/proc/self/statm").read_text().split()[:2]]
     sizes = [count * os.sysconf("SC_PAGE_SIZE") for count in pages]
