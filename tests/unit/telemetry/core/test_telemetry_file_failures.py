@@ -8,7 +8,7 @@ import pytest
 
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.exporters.file.config import FileConfig, RotationConfig
+from sextant.telemetry.exporters.file.config import FileConfig, GroupConfig, RotationConfig
 from sextant.telemetry.exporters.file.exporter import FileExporter
 from sextant.telemetry.exporters.file.writer import RotatingFile
 from sextant.testing.telemetry import settings_for, spans
@@ -75,3 +75,14 @@ def test_a_backup_that_cannot_be_deleted_costs_no_record_and_spares_no_other(tmp
     assert (tmp_path / "out").read_bytes() == b"next"
     assert not older.exists()
     assert stuck.name in caplog.text
+
+
+def test_a_grouped_file_stays_open_until_its_records_are_written(tmp_path):
+    (first := tmp_path / "first").write_bytes(MEGABYTE)
+    config = FileConfig(path=str(tmp_path / "*"), group_by=GroupConfig(enabled=True, max_open_files=1))
+    exporter = FileExporter(config, settings_for("file"))
+    exporter._file(first).write(b"buffered")
+    with no_file_beyond(len(MEGABYTE)), pytest.raises(OSError, match="File too large"):
+        exporter._file(tmp_path / "second")
+    exporter._file(tmp_path / "second").close()
+    assert first.read_bytes().endswith(b"buffered")

@@ -91,7 +91,9 @@ class FileExporter(Sliced):
             if is_grouped or self._config.create_directory:
                 path.parent.mkdir(mode=int(self._config.directory_permissions, 8), parents=True, exist_ok=True)
             if len(self._files) >= self._config.group_by.max_open_files:
-                self._files.pop(next(iter(self._files))).close()
+                oldest = next(iter(self._files))
+                self._files[oldest].flush()  # on a full disk, closing would discard the buffered records
+                self._files.pop(oldest).close()
             appends = self._config.append or is_grouped
             file = RotatingFile(path, self._config.rotation, self._settings.clock.now, appends=appends)
         self._files[path] = file
