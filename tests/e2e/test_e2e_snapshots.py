@@ -124,8 +124,8 @@ def test_a_running_cluster_returns_to_its_snapshot(tmp_path: Path) -> None:
         assert word(cluster) == "saved"
         assert min(int(one["metadata"]["resourceVersion"]) for one in get(cluster, PODS)["items"]) > seen
         assert get(cluster, f"{PODS}?watch=1&timeoutSeconds=5&resourceVersion={seen}")["object"]["code"] == 410
-        after = containers(cluster, *before)
-        assert {name for name in before if before[name] == after[name]} == {"bystander"}
+        # A restored pod has its saved status until the node has looked at it.
+        until(lambda: dict(containers(cluster, *before).items() & before.items()).keys() == {"bystander"}, 120)
 
 
 def test_frozen_pods_outlast_their_probes_and_the_command(tmp_path: Path) -> None:

@@ -340,13 +340,12 @@ async def test_the_pipelines_system_gives_way_to_tektons_crd_applied_over_its_st
 
 async def test_the_pipelines_system_says_once_that_it_may_not_look_for_tekton():
     forbidden = StatusError({"code": 403, "message": "forbidden"})
-    client = Mock(
-        clock=Mock(sleep=AsyncMock()), get=AsyncMock(side_effect=[forbidden, forbidden, users_crd(TASKRUNS, "v1")])
-    )
+    clock = Mock(sleep=AsyncMock(), monotonic=Mock(return_value=0.0))
+    client = Mock(clock=clock, get=AsyncMock(side_effect=[forbidden, forbidden, users_crd(TASKRUNS, "v1")]))
     logger = Mock()
     with pytest.raises(ConfigError):
         await Pipelines(client, PipelinesConfig())._give_way(logger)
-    assert ["forbidden" in call.args[1] for call in logger.warning.call_args_list] == [True]
+    assert ["forbidden" in call.args[-1] for call in logger.log.call_args_list] == [True]
 
 
 async def test_the_webhooks_of_a_mesh_that_was_turned_off_are_removed(up, tmp_path):

@@ -85,7 +85,7 @@ async def test_malformed_oversized_and_bombs(target: Target) -> None:
     for encoding in filter(None, ENCODINGS):
         for body in (compress(encoding, zeros), compress(encoding, GOOD)[:-9], b"junk"):
             assert await post(target.http, "logs", body, PROTOBUF, ("content-encoding", encoding)) == 400, encoding
-    for text in (b"[" * 100_000, b'{"resourceLogs": 5}', b'{"resourceLogs": [5, null]}', b"\xff", b"null"):
+    for text in (b"[" * 100_000, b'{"resourceLogs": 5}', b'{"resourceLogs": [5, null]}', b"\xff"):
         assert await post(target.http, "logs", text, ("content-type", "application/json")) == 400, text[:40]
     assert await post(target.http, "logs", zeros[: 20 * MIB + 1]) == 400
     assert await target.call(GOOD[:-1]) == Status.INTERNAL

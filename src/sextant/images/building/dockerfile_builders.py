@@ -183,7 +183,7 @@ class _StepNumbering:
 
     def __init__(self, added: list[list[str]]) -> None:
         self._added = dict(enumerate(added, 1))
-        self._hidden: dict[int, set[str]] = {}
+        self._hidden: dict[int, list[str]] = {}
         self._is_hidden = False
         self.position = (1, 0)
         """The stage that is being built, and how many steps follow the present one in it."""
@@ -194,10 +194,10 @@ class _StepNumbering:
             return "" if self._is_hidden and line.startswith("--> Using cache") else line
         stage, instruction = int(step["stage"] or 1), step["instruction"]
         self.position = (stage, int(step["total"]) - int(step["number"]))
-        added, hidden = self._added.get(stage, []), self._hidden.setdefault(stage, set())
-        self._is_hidden = instruction in added and instruction not in hidden
+        added, hidden = self._added.get(stage, []), self._hidden.setdefault(stage, [])
+        self._is_hidden = hidden.count(instruction) < added.count(instruction)
         if self._is_hidden:
-            hidden.add(instruction)
+            hidden.append(instruction)
             return ""
         return f"{step['prefix']}{int(step['number']) - len(hidden)}/{int(step['total']) - len(added)}: {instruction}"
 
@@ -289,6 +289,8 @@ class _Buildah:
         options += self._secrets.options(work)
         adapted = dialect.dockerfile
         added = [adapted.added_arguments(stage, variables, is_joined=is_joined) for stage in adapted.stages]
+        for stage, lines in zip(adapted.stages, added, strict=True):
+            lines.extend(str(step) for step in stage.instructions if not step.line)  # the corrected variables
 
         def as_written(line: str) -> str:
             for name, image_id in image_ids.items():
