@@ -17,6 +17,8 @@ SOURCE = Path(sextant.__file__).parent
 SERVERS = {"HttpServer", "GrpcServer"}
 OTHER_SERVERS = {"start_server", "create_server", "ThreadingHTTPServer", "HTTPServer", "TCPServer"}
 NOT_GUARDED = {
+    "_docker/buildkit/policy.py": "a Unix socket, which no web page can reach",
+    "_docker/buildkit/relay.py": "a Unix socket, which no web page can reach",
     "_docker/projects/sockets.py": "Unix sockets, which no web page can reach",
     "_docker/server.py": "a Unix socket, which no web page can reach",
     "apiserver/server.py": "authorizes every request",
