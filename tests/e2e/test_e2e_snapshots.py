@@ -103,6 +103,14 @@ def populate(cluster: Cluster, writers_node: str) -> dict[str, str]:
     return ids
 
 
+def has_process(container_id: str) -> bool:
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if container_id.rpartition("/")[2] in (process / "cgroup").read_text():
+                return True
+    return False
+
+
 def word(cluster: Cluster) -> str:
     return cli(cluster, "exec", "writer", "--", "cat", "/data/word").strip()
 
@@ -115,7 +123,9 @@ def test_a_running_cluster_returns_to_its_snapshot(tmp_path: Path) -> None:
         (saved,) = (cluster.data_dir / "snapshots/good/node/volumes").iterdir()
         assert int((saved / "a").read_text()) - int((saved / "z").read_text()) in (0, 1)
         cli(cluster, "exec", "writer", "--", "sh", "-c", "echo damaged >/data/word")
+        assert has_process(before["victim"])
         cli(cluster, "delete", "pod", "victim")
+        until(lambda: not has_process(before["victim"]))  # a restore would keep a container that is still stopping
         apply(cluster, pod("intruder", "sleep 9999"))
         seen = int(get(cluster, PODS)["metadata"]["resourceVersion"])
 
@@ -124,8 +134,8 @@ def test_a_running_cluster_returns_to_its_snapshot(tmp_path: Path) -> None:
         assert word(cluster) == "saved"
         assert min(int(one["metadata"]["resourceVersion"]) for one in get(cluster, PODS)["items"]) > seen
         assert get(cluster, f"{PODS}?watch=1&timeoutSeconds=5&resourceVersion={seen}")["object"]["code"] == 410
-        # A restored pod has its saved status until the node has looked at it.
-        until(lambda: dict(containers(cluster, *before).items() & before.items()).keys() == {"bystander"}, 120)
+        after = containers(cluster, *before)
+        assert {name for name in before if before[name] == after[name]} == {"bystander"}
 
 
 def test_frozen_pods_outlast_their_probes_and_the_command(tmp_path: Path) -> None:
