@@ -27,7 +27,7 @@ from tests.support.apiservers import CLOCK
 from tests.support.applications import obj, workload
 from tests.support.peers import needs_peer
 from tests.unit.apiserver.test_apiserver_history import alice, merge, serving
-from tests.unit.console.test_diagnosis_rules import env
+from tests.unit.diagnosis.test_diagnosis_rules import env
 
 pytestmark = pytest.mark.ci
 

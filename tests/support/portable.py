@@ -18,7 +18,7 @@ HAS_CHOSEN_TIERS = pytest.StashKey[bool]()
 UNIT_TESTS = Path(__file__).parents[1] / "unit"
 FOLDERS = (
     *("foundation", "wire", "store", "client", "cli", "simulation", "explore", "plan", "console"),
-    *("api", "apimachinery", "apiserver", "controllers", "scheduler", "test_free_ports.py"),
+    *("api", "apimachinery", "apiserver", "controllers", "scheduler", "diagnosis", "testing"),
 )
 
 NEEDS_LINUX = {
@@ -32,6 +32,9 @@ NEEDS_LINUX = {
         cli_why_not_up diagnosis_of_compose_projects cli_escaping::test_dev_
         diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes diagnosis_of_past_errors
         cli_compose_on_engine cli_docker_clients diagnosis_of_flows
+    """,
+    "tables that `dev` and the collector share with portable code": """
+        secrets log_lines diagnosis_of_traces
     """,
     "Linux's asynchronous writes and cgroups": """
         foundation_aio foundation_cgroup_root

@@ -16,8 +16,8 @@ from sextant.api.changes import Change, FieldChange
 from sextant.apimachinery import meta
 from sextant.metrics.promql.syntax.parser import parse
 from tests.support.applications import obj, probe, service
-from tests.unit.console.test_diagnosis_of_running_applications import SERVED, access, every, running, text_of, thrice
-from tests.unit.console.test_diagnosis_rules import EDITED, NOW, api, app, crash, env, settings, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import SERVED, access, every, running, text_of, thrice
+from tests.unit.diagnosis.test_diagnosis_rules import EDITED, NOW, api, app, crash, env, settings, snapshot
 
 WEB, POD = ObjectRef("Deployment", "shop", "web"), ObjectRef("Pod", "shop", "web-0")
 MOUNTED = {

@@ -9,9 +9,9 @@ from sextant._diagnosis.engine import diagnose, notes
 from sextant.api.changes import Change, FieldChange
 from sextant.apimachinery import meta
 from tests.support.applications import ingress, service
-from tests.unit.console.test_diagnosis_of_causes import MOUNTED, POD
-from tests.unit.console.test_diagnosis_of_running_applications import access, every, running, text_of, thrice
-from tests.unit.console.test_diagnosis_rules import NOW, app, crash, env, settings, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import MOUNTED, POD
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import access, every, running, text_of, thrice
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, app, crash, env, settings, snapshot
 
 TWO_PORTS = [{"port": 80, "targetPort": 8080}, {"port": 81, "targetPort": 8081}]
 FRAMES = 'Traceback (most recent call last):\n  File "/app/main.py", line 9, in run\n    work()\n'

@@ -15,9 +15,9 @@ from sextant._diagnosis.log_reader import run_of
 from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.signatures import key_line
 from sextant._diagnosis.snapshot import Access
-from tests.unit.console.test_diagnosis_of_compose_lookalikes import proxy
-from tests.unit.console.test_diagnosis_of_compose_projects import DB, SOURCES, fails, project, serves, uses
-from tests.unit.console.test_diagnosis_rules import NOW
+from tests.unit.diagnosis.test_diagnosis_of_compose_lookalikes import proxy
+from tests.unit.diagnosis.test_diagnosis_of_compose_projects import DB, SOURCES, fails, project, serves, uses
+from tests.unit.diagnosis.test_diagnosis_rules import NOW
 
 WEB = ObjectRef("Pod", "shop", "web-0")
 

@@ -12,8 +12,8 @@ from sextant.client.resources import SECRETS
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
 from tests.support.applications import obj, service
-from tests.unit.console.test_diagnosis_of_causes import MOUNTED, POD, WEB, notes_of
-from tests.unit.console.test_diagnosis_of_running_applications import (
+from tests.unit.diagnosis.test_diagnosis_of_causes import MOUNTED, POD, WEB, notes_of
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import (
     SERVED,
     access,
     every,
@@ -22,7 +22,7 @@ from tests.unit.console.test_diagnosis_of_running_applications import (
     text_of,
     thrice,
 )
-from tests.unit.console.test_diagnosis_rules import EDITED, FROM_SETTINGS, app, crash, env, settings, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import EDITED, FROM_SETTINGS, app, crash, env, settings, snapshot
 
 HOST = "ERROR django.security.DisallowedHost Invalid HTTP_HOST header: '10.96.0.7:8000'"
 TRACE = "\n    at /app/node_modules/pg-pool/index.js:45:11"

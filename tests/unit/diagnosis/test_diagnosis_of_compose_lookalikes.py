@@ -8,8 +8,8 @@ from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.log_analysis import Run, analyze
 from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.report import format_findings
-from tests.unit.console.test_diagnosis_of_compose_projects import NGINX, fails, project, serves
-from tests.unit.console.test_diagnosis_of_managed_clusters import ago
+from tests.unit.diagnosis.test_diagnosis_of_compose_projects import NGINX, fails, project, serves
+from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago
 
 ENOENT = "Error: ENOENT: no such file or directory, {} '/srv/uploads/1.jpg'"
 

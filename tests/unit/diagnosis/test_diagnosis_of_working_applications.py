@@ -7,8 +7,8 @@ import pytest
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import ObjectRef
 from tests.support.applications import FORBIDDEN, RBAC, obj, policy, service, workload
-from tests.unit.console.test_diagnosis_of_causes import WEB, notes_of
-from tests.unit.console.test_diagnosis_of_running_applications import (
+from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, notes_of
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import (
     PROBES,
     SERVED,
     access,
@@ -18,7 +18,7 @@ from tests.unit.console.test_diagnosis_of_running_applications import (
     text_of,
     thrice,
 )
-from tests.unit.console.test_diagnosis_rules import api, crash, env, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import api, crash, env, snapshot
 
 FRAME = "\n    at run (/app/index.js:9:3)"
 WAIT = f"[ioredis] Unhandled error event: Error: connect ECONNREFUSED 10.96.0.7:6379{FRAME}"

@@ -22,7 +22,7 @@ from sextant.api.changes import Change, FieldChange
 from sextant.apimachinery import meta
 from sextant.client.stored_telemetry import FailingOperation
 from tests.support.applications import obj, service
-from tests.unit.console.test_diagnosis_rules import FROM_SETTINGS, NOW, app, crash, env, named, settings, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import FROM_SETTINGS, NOW, app, crash, env, named, settings, snapshot
 
 UPTIME = 300
 """Times in the logs below are seconds since the container's start, which was so long ago."""

@@ -22,7 +22,7 @@ from sextant.prometheus.config.scalars import Url
 from sextant.telemetry.confmap.decoding import encode
 from sextant.testing import report
 from tests.support.applications import obj, template
-from tests.unit.console.test_diagnosis_rules import crash, env, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import crash, env, snapshot
 
 HIDDEN = "hunter2"
 SECRET_NAMES = """DB_PASS MYSQL_PWD PRIVATE_KEY ENCRYPTION_KEY GPG_PASSPHRASE DB_PASSWORD_PROD API_TOKEN_2 PGPASSWORD

@@ -9,8 +9,8 @@ import pytest
 from sextant._diagnosis import collector
 from sextant._diagnosis.deadlines import NodeDeadline
 from sextant.cli.kubectl import why
-from tests.unit.console.test_diagnosis_of_causes import WEB
-from tests.unit.console.test_diagnosis_rules import NOW, app, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import WEB
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, app, snapshot
 
 
 async def test_the_long_wait_lasts_while_answers_come():

@@ -23,9 +23,9 @@ from sextant.dev.compose._file.loading import load_model
 from sextant.dev.compose.completion import LocalNode, complete
 from sextant.dev.compose.translation import translate_model
 from tests.support.applications import obj
-from tests.unit.console.test_diagnosis_of_causes import change
-from tests.unit.console.test_diagnosis_of_managed_clusters import ago, event
-from tests.unit.console.test_diagnosis_rules import NOW, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import change
+from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago, event
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, snapshot
 
 ANY = "0.0.0.0"
 STATE_KEYS = ("log", "code", "listens", "check", "held", "stopped", "waiting")

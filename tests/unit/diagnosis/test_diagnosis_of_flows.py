@@ -19,11 +19,11 @@ from sextant.api._flows import FailedLookup, Flow, FlowReport, Outcome, Peer, pe
 from sextant.api._projects import COMPOSE_PROJECT_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION
 from sextant.api.changes import FieldChange
 from tests.support.applications import init, obj, service
-from tests.unit.console.test_diagnosis_of_causes import change
-from tests.unit.console.test_diagnosis_of_compose_evidence import HOME, WEB, request
-from tests.unit.console.test_diagnosis_of_compose_projects import DB, LOGIN, fails, project, serves
-from tests.unit.console.test_diagnosis_of_managed_clusters import ago
-from tests.unit.console.test_diagnosis_rules import NOW, api, app, crash, env, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import change
+from tests.unit.diagnosis.test_diagnosis_of_compose_evidence import HOME, WEB, request
+from tests.unit.diagnosis.test_diagnosis_of_compose_projects import DB, LOGIN, fails, project, serves
+from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, api, app, crash, env, snapshot
 
 ADDRESSES = {"db": "10.88.0.11", "api": "10.96.0.7"}
 START = 299

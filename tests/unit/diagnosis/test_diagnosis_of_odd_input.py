@@ -15,9 +15,9 @@ from sextant._diagnosis.rules.crash import configuration_hints
 from sextant.api.changes import FieldChange
 from sextant.apimachinery import meta
 from tests.support.applications import obj, service
-from tests.unit.console.test_diagnosis_of_causes import POD, WEB, change
-from tests.unit.console.test_diagnosis_of_running_applications import THREAD, text_of
-from tests.unit.console.test_diagnosis_rules import NOW, app, crash, env, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import POD, WEB, change
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import THREAD, text_of
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, app, crash, env, snapshot
 
 
 @pytest.mark.parametrize(("web_age", "is_listed"), [(10, False), (30, False), (60, True)])

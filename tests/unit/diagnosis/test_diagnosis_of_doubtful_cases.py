@@ -9,8 +9,8 @@ from sextant._diagnosis.network_errors import NETWORK_FAILURE
 from sextant._diagnosis.signatures import key_line
 from sextant.api.changes import FieldChange
 from tests.support.applications import ingress, job, obj, probe, service
-from tests.unit.console.test_diagnosis_of_causes import WEB, change, notes_of, unready
-from tests.unit.console.test_diagnosis_of_running_applications import (
+from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, change, notes_of, unready
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import (
     PROBES,
     REFUSED,
     SERVED,
@@ -21,7 +21,7 @@ from tests.unit.console.test_diagnosis_of_running_applications import (
     text_of,
     thrice,
 )
-from tests.unit.console.test_diagnosis_rules import FROM_SETTINGS, api, app, crash, env, settings, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import FROM_SETTINGS, api, app, crash, env, settings, snapshot
 
 FRAME = "\n    at run (/app/index.js:9:3)"
 BUG = f"TypeError: cart is undefined{FRAME}\n{access('/cart', 500)}"

@@ -12,7 +12,7 @@ from sextant._docker.model import config, fields, health, logs, mounts, pod, por
 from sextant._docker.oci.seccomp import load_profile
 from sextant.runtime.spec.capabilities import ALL
 
-SOURCES = Path(__file__).parents[2] / "src/sextant/_docker"
+SOURCES = Path(__file__).parents[3] / "src/sextant/_docker"
 
 
 def create(host_config=None, **settings):

@@ -8,9 +8,9 @@ from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.log_reader import _tail, run_of
 from sextant._diagnosis.pods import containers
 from sextant._diagnosis.report import format_findings
-from tests.unit.console.test_diagnosis_of_compose_evidence import request
-from tests.unit.console.test_diagnosis_of_compose_projects import project, serves
-from tests.unit.console.test_diagnosis_of_managed_clusters import ago
+from tests.unit.diagnosis.test_diagnosis_of_compose_evidence import request
+from tests.unit.diagnosis.test_diagnosis_of_compose_projects import project, serves
+from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago
 
 ERROR = "redis.exceptions.ConnectionError: Error -3 connecting to reddis:6379. Temporary failure in name resolution."
 TRACE = ("Traceback (most recent call last):", '  File "/code/app.py", line 9, in hello', ERROR)

@@ -9,7 +9,7 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.snapshot import Unreadable
 from sextant.apimachinery import meta
 from tests.support.applications import ingress, obj, service
-from tests.unit.console.test_diagnosis_rules import NOW, REFUSED, api, app, env, named, snapshot
+from tests.unit.diagnosis.test_diagnosis_rules import NOW, REFUSED, api, app, env, named, snapshot
 
 
 def ago(seconds):

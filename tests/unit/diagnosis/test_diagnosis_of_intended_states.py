@@ -8,9 +8,9 @@ from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.report import format_verdict
 from tests.support.applications import ingress, obj, policy, probe, service, template, workload
-from tests.unit.console.test_diagnosis_of_causes import WEB, notes_of
-from tests.unit.console.test_diagnosis_of_running_applications import SERVED, every, running, text_of
-from tests.unit.console.test_diagnosis_rules import (
+from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, notes_of
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import SERVED, every, running, text_of
+from tests.unit.diagnosis.test_diagnosis_rules import (
     CREATED,
     EDITED,
     STARTED,

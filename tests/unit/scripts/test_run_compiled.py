@@ -12,7 +12,7 @@ import pytest
 
 pytestmark = pytest.mark.slow
 
-SCRIPT = Path(__file__).parents[2] / "scripts/run_compiled.py"
+SCRIPT = Path(__file__).parents[3] / "scripts/run_compiled.py"
 
 
 @pytest.fixture

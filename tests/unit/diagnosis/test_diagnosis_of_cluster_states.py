@@ -18,9 +18,18 @@ from sextant._diagnosis.wording import kubectl
 from sextant.api.changes import RESTORED, ChangeList, FieldChange, Gap
 from sextant.apimachinery import meta
 from tests.support.applications import obj, service, workload
-from tests.unit.console.test_diagnosis_of_causes import WEB, change
-from tests.unit.console.test_diagnosis_of_running_applications import text_of
-from tests.unit.console.test_diagnosis_rules import NOW, REFUSED, api, app, crash, env, node_without_services, snapshot
+from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, change
+from tests.unit.diagnosis.test_diagnosis_of_running_applications import text_of
+from tests.unit.diagnosis.test_diagnosis_rules import (
+    NOW,
+    REFUSED,
+    api,
+    app,
+    crash,
+    env,
+    node_without_services,
+    snapshot,
+)
 
 IMAGE = FieldChange("spec.template.spec.containers[web].image", "replace", "web:1", "web:2")
 
