@@ -11,7 +11,7 @@ HA = "tests/e2e/test_e2e_ha_faults.py"
 
 def test_a_file_is_selected_by_a_package_by_an_import_or_by_its_own_change():
     files = [COMPOSE, STORE, HA]
-    assert affected(files, ["src/sextant/dev/compose/new.py"]) == [COMPOSE]
+    assert affected(files, ["src/sextant/_project/workloads/new.py"]) == [COMPOSE]
     assert affected(files, ["src/sextant/store/new.py"]) == [STORE]
     assert affected(files, ["tests/support/ha_cluster.py"]) == [HA]
     assert affected(files, [STORE, "CHANGELOG.md"]) == [STORE]

@@ -9,6 +9,12 @@ from types import SimpleNamespace
 import pytest
 from playwright.async_api import expect
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import mark_objects
+from sextant._project.records import Record, write_record
+from sextant._project.sources.project import BuildKind, Source
 from sextant.api._projects import SERVICE_ANNOTATION, State
 from sextant.api.loadbalancers import ASSIGNED_CONDITION
 from sextant.apimachinery import meta
@@ -17,12 +23,6 @@ from sextant.client.kubeconfig import load_file
 from sextant.client.resources import DEPLOYMENTS, JOBS, NAMESPACES, ROLEBINDINGS, ROLES, SERVICES
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.server import ConsoleServer
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._deploying.records import Record, write_record
-from sextant.dev._manifests.workloads import mark_objects
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev.errors import DevError
 from sextant.foundation.lifecycle import running
 from sextant.simulation.nodes import NodeSpec
 from sextant.simulation.outcomes import PodRule

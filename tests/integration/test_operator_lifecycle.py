@@ -9,11 +9,11 @@ import sys
 import pytest
 from msgspec import Struct
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
 from sextant.cli.main import cli
 from sextant.client import resources as r
 from sextant.client.controller import CustomResource, Operator, TerminalError, crd
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
 from sextant.testing.ports import free_port
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import until

@@ -21,6 +21,7 @@ WORDS = {
     "_compose": "ownership",
     "_diagnosis": "why",
     "_docker/buildkit": "buildkit",
+    "_project": "build_secrets compose dev docker_link ownership publish",
     "addons": "camera delivery inference instrumentation pipelines policies supply_chain tracing",
     "api": "kubectl invalid_input python_client",
     "apiserver": "kubectl key_rotation kubernetes_versions logins python_client security",

@@ -6,15 +6,15 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from sextant._compose.options import ServiceOptions
+from sextant._project.builds.building import Artifact, parse_dockerfile
+from sextant._project.builds.release import Release
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.pipeline.release_builder import ReleaseBuilder
+from sextant._project.sources.project import Source
 from sextant.api._projects import resource_name
 from sextant.cluster.images import NodeImageStore
-from sextant.dev._builds.building import Artifact, parse_dockerfile
-from sextant.dev._builds.release import Release
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._deploying.target import Target
-from sextant.dev._pipeline.release_builder import ReleaseBuilder
-from sextant.dev._projects.project import Source
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.oci.reference import parse_reference
 

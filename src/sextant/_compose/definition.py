@@ -9,13 +9,13 @@ from pathlib import Path
 import orjson
 
 from sextant import __version__
+from sextant._project.compose_file.loading import Model, find_compose_files, load_model
+from sextant._project.compose_file.shapes import USUAL_READING, Reading
+from sextant._project.compose_file.variables import read_env_file
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.env_samples import uncopied_sample
 from sextant.api._compose_labels import BUILT_IMAGE_PREFIX
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._projects.env_samples import uncopied_sample
-from sextant.dev.compose._file.loading import Model, find_compose_files, load_model
-from sextant.dev.compose._file.shapes import USUAL_READING, Reading
-from sextant.dev.compose._file.variables import read_env_file
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 CONFIG_HASH = "sextant.dev/config-hash"

@@ -11,10 +11,10 @@ from sextant._compose.definition import Definition, load_definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.formatting import table
 from sextant._compose.output import VERSION, Output, show_exactly
+from sextant._project.compose_file.references import without_unused_resources
+from sextant._project.compose_file.shapes import Reading
+from sextant._project.compose_file.variables import references_in
 from sextant.cluster.layout import Layout
-from sextant.dev.compose._file.references import without_unused_resources
-from sextant.dev.compose._file.shapes import Reading
-from sextant.dev.compose._file.variables import references_in
 from sextant.foundation import yamlio
 from sextant.foundation._platform.processes import is_root
 from sextant.foundation.jsonio import JSONObject

@@ -18,7 +18,7 @@ from sextant._compose.engine.terminal import handling
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import check_flags
 from sextant._compose.output import show
-from sextant.dev.errors import DevError
+from sextant._project.errors import DevError
 from sextant.foundation import exit_codes
 
 

@@ -10,9 +10,9 @@ from itertools import count
 from pathlib import Path
 
 from sextant._compose.definition import Choice, Definition
+from sextant._project.errors import DevError
+from sextant._project.records import Record, path_text, require_one_origin
 from sextant.api._projects import resource_name
-from sextant.dev._deploying.records import Record, path_text, require_one_origin
-from sextant.dev.errors import DevError
 
 
 def find_record(records: Sequence[Record], definition: Definition, choice: Choice, here: Path) -> Record | None:

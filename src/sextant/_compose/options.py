@@ -6,13 +6,13 @@ from pathlib import Path
 
 from sextant._compose.definition import Definition
 from sextant._compose.labels import served_workload
+from sextant._project.builds.contents import Contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.sources.boundary import Boundary
+from sextant._project.workloads.translation import Translation, translate_model
 from sextant.api._projects import resource_name
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
-from sextant.dev._builds.contents import Contents
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev.compose.translation import Translation, translate_model
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerfile import find_dockerfile
 

@@ -6,10 +6,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from sextant._compose.definition import Definition
-from sextant.dev.compose._file.host_paths import HostPaths
-from sextant.dev.compose._file.schema import PROJECT
-from sextant.dev.compose._file.shapes import Location, Tally
-from sextant.dev.errors import DevError
+from sextant._project.compose_file.host_paths import HostPaths
+from sextant._project.compose_file.schema import PROJECT
+from sextant._project.compose_file.shapes import Location, Tally
+from sextant._project.errors import DevError
 
 
 def scaled(definition: Definition, assignments: Sequence[str]) -> Definition:

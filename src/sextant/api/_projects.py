@@ -55,7 +55,7 @@ MISSING_MOUNTS_ANNOTATION = "sextant.dev/missing-mounts"
 HOLDING_FIELDS = {"Deployment": "paused", "Job": "suspend"}
 """By kind, the field of the spec that keeps a service which is only created from getting pods."""
 SOURCES_ANNOTATION = "sources.sextant.dev/"
-"""With a container's name, on a pod: the folder of which it runs a copy, as ``dev._copy_back.Sources``."""
+"""With a container's name, on a pod: the folder of which it runs a copy, as ``_project.copy_back.Sources``."""
 
 _NAME_LABEL = "app.kubernetes.io/name"
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 if TYPE_CHECKING:
-    from sextant.dev._trust.approval import Trust
+    from sextant._project.trust.approval import Trust
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 _OPTIONS = (
@@ -36,6 +36,6 @@ def trust_options(command: Command) -> Command:
 
 
 def take_trust(flags: dict[str, Any]) -> "Trust":
-    from sextant.dev._trust import asking
+    from sextant._project.trust import asking
 
     return asking.take_trust(flags)

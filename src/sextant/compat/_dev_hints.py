@@ -4,8 +4,8 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from sextant.dev._builds.release import Release
-from sextant.dev._manifests.workloads import describe, users_of
+from sextant._project.builds.release import Release
+from sextant._project.manifests.workloads import describe, users_of
 
 _MISSING_MODULE = re.compile(r"Cannot find (module|package)|MODULE_NOT_FOUND|: (command )?not found|code 127\b")
 

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from sextant.dev._projects.boundary import UNBOUNDED, Boundary
-from sextant.dev.compose._file.loading import load_model
-from sextant.dev.compose.translation import Translation, translate_model
+from sextant._project.compose_file.loading import load_model
+from sextant._project.sources.boundary import UNBOUNDED, Boundary
+from sextant._project.workloads.translation import Translation, translate_model
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 

@@ -9,12 +9,12 @@ from pathlib import Path, PurePosixPath
 
 import orjson
 
+from sextant._project.builds.building import Artifact
+from sextant._project.manifests.workloads import SYNC_ANNOTATION, literal, section
 from sextant.api._workloads.templates import pod_template
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
 from sextant.compat import reloader
-from sextant.dev._builds.building import Artifact
-from sextant.dev._manifests.workloads import SYNC_ANNOTATION, literal, section
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import UpgradeRefusedError

@@ -17,9 +17,9 @@ from sextant._compose.identity import find_record, new_name
 from sextant._compose.workloads.copying import unpack
 from sextant._compose.workloads.listing import format_rows, human_duration
 from sextant._compose.workloads.removal import anonymous_claims, named_claims
+from sextant._project.records import Record
 from sextant.cli._compose.syntax import compose as group
 from sextant.cli.main import _command_line, cli
-from sextant.dev._deploying.records import Record
 from tests.support.cli_runner import CliRunner
 from tests.support.peers import needs_peer, peer
 
@@ -42,7 +42,7 @@ def folder(tmp_path, monkeypatch):
         (folder / name).write_text(text)
     monkeypatch.chdir(folder)
     monkeypatch.setattr(
-        "sextant.dev._deploying.target.start_cluster", lambda *_, **__: pytest.fail("it starts a cluster")
+        "sextant._project.deploying.target.start_cluster", lambda *_, **__: pytest.fail("it starts a cluster")
     )
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "data"))
     for name in [name for name in os.environ if name.startswith(("COMPOSE_", "DOCKER_", "TAG"))]:
@@ -238,9 +238,11 @@ def test_ps_has_dockers_templates_and_durations():
 def test_the_quick_verbs_load_none_of_devs_machinery():
     script = "import sys, sextant._compose.workloads.run; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    assert {"sextant.dev._manifests.workloads", "sextant.dev._projects.project", "sextant.cluster.images"}.isdisjoint(
-        loaded
-    )
+    assert {
+        "sextant._project.manifests.workloads",
+        "sextant._project.sources.project",
+        "sextant.cluster.images",
+    }.isdisjoint(loaded)
 
 
 @pytest.mark.parametrize("destination", ["link", "link/", "link/c.yaml"])

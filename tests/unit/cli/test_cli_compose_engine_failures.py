@@ -14,8 +14,8 @@ from sextant._compose.convergence import handover
 from sextant._compose.engine import client
 from sextant._compose.engine.client import Engine, NoEngineError
 from sextant._compose.engine.project import Project
+from sextant._project.errors import DevError
 from sextant.cluster.layout import Layout
-from sextant.dev.errors import DevError
 
 CONTAINER = SimpleNamespace(id="c", path="/containers/c", name="shop-db-1", service="db")
 GONE = (404, {"message": "No such container: c"})

@@ -14,9 +14,9 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads import logs, pulling, run
 from sextant._compose.workloads.session import REMOVED_BY, Session
+from sextant._project.errors import DevError
 from sextant.api._projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
 from sextant.cli.main import cli
-from sextant.dev.errors import DevError
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
 

@@ -9,7 +9,7 @@ import pytest
 
 from sextant._compose.link import volumes
 from sextant._compose.workloads import removal, removing
-from sextant.dev._deploying.records import Record
+from sextant._project.records import Record
 from sextant.foundation.errors import SextantError
 
 CLAIM = {"metadata": {"name": "shop-data"}, "spec": {"volumeName": "pvc-1"}}

@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from sextant.client.kubeconfig import load
-from sextant.dev._projects.scaffold import create_operator_project
+from sextant.dev._scaffold.files import create_operator_project
 
 pytestmark = pytest.mark.slow
 

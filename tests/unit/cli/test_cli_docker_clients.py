@@ -120,7 +120,7 @@ async def test_of_two_volumes_with_one_name_none_is_removed(monkeypatch, capsys)
 )
 def test_docker_host_prints_no_address_that_does_not_answer(monkeypatch, tmp_path, joined, limit, message):
     save_settings(Layout(tmp_path / "data").create(), ClusterSettings(joined=joined))
-    monkeypatch.setattr("sextant.dev._deploying.target.start_cluster", Mock())
+    monkeypatch.setattr("sextant._project.deploying.target.start_cluster", Mock())
     monkeypatch.setattr(access, "_LISTEN_SECONDS", 0)
     monkeypatch.setattr(starting, "_SOCKET_PATH_BYTES", limit)
     result = CliRunner().invoke(cli, ["docker-host"])

@@ -9,10 +9,10 @@ import pytest
 from sextant._compose.errors import RefusalError
 from sextant._compose.link import containers, selecting, system, volumes
 from sextant._compose.workloads.anonymous import DISPOSABLE
+from sextant._project.records import Record
+from sextant._project.workloads.volumes import claimed_volume
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, State
 from sextant.cli._compose.link import docker
-from sextant.dev._deploying.records import Record
-from sextant.dev.compose.volumes import claimed_volume
 from sextant.foundation.programs import find_program
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture

@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock
 import click
 import pytest
 
+from sextant._project.records import Record
 from sextant.cli.kubectl import _flows, _other_projects, _why_targets
 from sextant.cli.kubectl.session import Session
-from sextant.dev._deploying.records import Record
 
 
 @pytest.mark.parametrize(

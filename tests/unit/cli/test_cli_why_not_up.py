@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.records import Record, write_record
 from sextant.api._project_updates import Update, update_entry
 from sextant.api._projects import RECORD_PREFIX
 from sextant.cli.kubectl import why
@@ -14,7 +15,6 @@ from sextant.client.discovery import Discovery
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
-from sextant.dev._deploying.records import Record, write_record
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture

@@ -4,13 +4,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant._project.builds.toolbox import _settings_for
 from sextant.cli.commands.console import _local_sources, console
 from sextant.cli.kubectl import why
 from sextant.client.kubeconfig import ClientConfig
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
-from sextant.dev._builds.toolbox import _settings_for
 from tests.support.cli_runner import CliRunner
 
 SHARED = ClusterSettings(ha=True, store="etcd://127.0.0.1:2379", advertise_address="192.0.2.1")

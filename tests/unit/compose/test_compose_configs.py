@@ -21,13 +21,13 @@ from sextant._docker.model.config import parse_create
 from sextant._docker.model.decoding import convert
 from sextant._docker.model.extension import ContainerExtension, shown
 from sextant._docker.networks.network import NetworkRequest, new_network
-from sextant.dev._trust.approval import Trust
-from sextant.dev.compose._file.schema import PROJECT, SERVICE
-from sextant.dev.compose._file.shapes import Record
-from sextant.dev.compose._required_mounts import require_mounts
-from sextant.dev.compose.completion import complete
-from sextant.dev.compose.translation import translate_model
-from sextant.dev.errors import DevError
+from sextant._project.compose_file.schema import PROJECT, SERVICE
+from sextant._project.compose_file.shapes import Record
+from sextant._project.errors import DevError
+from sextant._project.trust.approval import Trust
+from sextant._project.workloads.completion import complete
+from sextant._project.workloads.required_mounts import require_mounts
+from sextant._project.workloads.translation import translate_model
 from tests.support.docker.compose import generator
 
 SERVER = "https://127.0.0.1:6443"
@@ -149,7 +149,7 @@ def test_each_key_of_the_schema_is_accounted_for_once(record, tables, others):
     known = [key for table in tables for key in table] + others.split()
     in_schema = set(paths_of(record, known))
     assert in_schema - set(known) == set(), "no table of _compose/configs honours or ignores these keys"
-    assert set(known) - in_schema == set(), "dev/compose/_file/schema.py lacks these keys"
+    assert set(known) - in_schema == set(), "_project/compose_file/schema.py lacks these keys"
     assert {key for key in known if known.count(key) > 1} == set(), "these keys are both honoured and ignored"
 
 

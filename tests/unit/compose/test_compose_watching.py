@@ -5,9 +5,9 @@ import tarfile
 from types import SimpleNamespace
 
 from sextant._compose.watching.syncing import Edit, sync
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._projects.watch_rules import WatchAction, WatchRule
-from sextant.dev._projects.watching import take_snapshot, take_whole_snapshot
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.watch_rules import WatchAction, WatchRule
+from sextant._project.sources.watching import take_snapshot, take_whole_snapshot
 from sextant.images.building.dockerignore import DockerIgnore
 
 

@@ -12,6 +12,7 @@ from sextant._compose.configs.plans import Place
 from sextant._compose.convergence.cluster import services
 from sextant._compose.definition import Choice, load_definition
 from sextant._diagnosis.collector import _Reader
+from sextant._project.deploying.applying import Deployer
 from sextant.api._containers import CONTAINER_LABEL, FACADE_LABEL, SCHEDULER, STATE_ANNOTATION
 from sextant.api._facades import OUTLINE_ANNOTATION
 from sextant.api._workloads.rollout import condition, is_rolled_out
@@ -22,7 +23,6 @@ from sextant.client._facades import FACADE_TYPES, withhold_facades
 from sextant.client.rest import DeleteOptions
 from sextant.controllers._facades import controller, status
 from sextant.controllers.deployment import controller as deployments
-from sextant.dev._deploying.applying import Deployer
 from sextant.metrics.kubestate.exporter import exposition
 
 pytestmark = pytest.mark.ci

@@ -4,9 +4,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
 from sextant.dev._pipeline.pipeline import Pipeline
 
 POSTGRES = {"ExposedPorts": {"5432/tcp": {}}, "Cmd": ["postgres"]}

@@ -6,16 +6,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.dev._builds import building
-from sextant.dev._builds.building import BuildOptions
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._projects.boundary import Boundary, OutsideProjectError
-from sextant.dev._projects.languages import generate_dockerfile
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._trust import build_grants as _build_grants
-from sextant.dev._trust.approval import Trust
-from sextant.dev._trust.sandbox import BuildSandbox
-from sextant.dev.errors import DevError
+from sextant._project.builds import building
+from sextant._project.builds.building import BuildOptions
+from sextant._project.builds.contents import find_contents
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant._project.sources.languages import generate_dockerfile
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.trust import build_grants as _build_grants
+from sextant._project.trust.approval import Trust
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import Access
 

@@ -9,20 +9,20 @@ from types import SimpleNamespace
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.deploying import rollout
+from sextant._project.deploying.charts.random_parts import Difference
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import rendering as manifests
+from sextant._project.workloads import volumes
 from sextant.client._apply.manifests import Manifest
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS, JOBS, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._deploying import rollout
-from sextant.dev._deploying.charts.random_parts import Difference
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import rendering as manifests
 from sextant.dev._pipeline import failures
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.compose import volumes
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions

@@ -6,14 +6,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.dev._builds.building import source_snapshot
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._deploying.ports import Endpoint, LocalPorts, Protocol, expose
-from sextant.dev._manifests import workloads
+from sextant._project.builds.building import source_snapshot
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.compose_file.variables import interpolate, read_env_file
+from sextant._project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.dev._pipeline.loop import announce
-from sextant.dev.compose._file.variables import interpolate, read_env_file
-from sextant.dev.errors import DevError
 from sextant.testing.ports import free_port
 
 COMPOSE = """\

@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant._compose.link import containers
-from sextant.dev._deploying.records import Record
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev.compose._file.loading import load_model
-from sextant.dev.compose._required_mounts import require_mounts, require_mounts_of_existing
-from sextant.dev.errors import DevError
-from sextant.dev.filesync import supervisor
+from sextant._project.compose_file.loading import load_model
+from sextant._project.errors import DevError
+from sextant._project.records import Record
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sync import supervisor
+from sextant._project.workloads.required_mounts import require_mounts, require_mounts_of_existing
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
 project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox

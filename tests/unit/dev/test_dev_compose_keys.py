@@ -6,16 +6,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._deploying.pulls import LoginPulls
-from sextant.dev._manifests import workloads
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._projects.watch_rules import WatchAction, WatchRule
-from sextant.dev._trust.review import host_concerns
-from sextant.dev.compose._file.loading import load_model
-from sextant.dev.compose.completion import LocalNode, complete, for_review
-from sextant.dev.compose.translation import translate_model
-from sextant.dev.errors import DevError
+from sextant._project.builds.contents import find_contents
+from sextant._project.compose_file.loading import load_model
+from sextant._project.deploying.pulls import LoginPulls
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.watch_rules import WatchAction, WatchRule
+from sextant._project.trust.review import host_concerns
+from sextant._project.workloads.completion import LocalNode, complete, for_review
+from sextant._project.workloads.translation import translate_model
 
 NODE = LocalNode("10.244.0.1")
 

@@ -2,16 +2,16 @@
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.deploying import ports
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.placement import Placer
+from sextant._project.records import find_project
+from sextant._project.workloads.completion import LocalNode, complete, restart_notes
 from sextant.api._projects import PublishedPort, services_of
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.client._project_ports import release_idle_ports
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._deploying import ports
-from sextant.dev._deploying.records import find_project
-from sextant.dev._manifests import workloads
-from sextant.dev._pipeline.placement import Placer
-from sextant.dev.compose.completion import LocalNode, complete, restart_notes
 from sextant.node.dns.zone import build_zone
 from sextant.testing.cluster import Cluster, ClusterOptions
 

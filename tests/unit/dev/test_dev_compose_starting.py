@@ -8,10 +8,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant._compose.workloads.lifecycle import _for_restart
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.workloads import starting
 from sextant.api._projects import services_of
-from sextant.dev._manifests import workloads
-from sextant.dev.compose import _starting
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import SystemClock
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.prober import ProbeManager
@@ -47,12 +47,12 @@ def up(tmp_path, monkeypatch):
                     pod["status"]["conditions"] = [{"type": "Ready", "status": str(later.get("ready"))}]
                 yield
 
-        monkeypatch.setattr(_starting, "list_services", AsyncMock(side_effect=lambda *_: services_of(applied, pods)))
-        monkeypatch.setattr(_starting, "start_service", AsyncMock(side_effect=AssertionError("it runs twice")))
+        monkeypatch.setattr(starting, "list_services", AsyncMock(side_effect=lambda *_: services_of(applied, pods)))
+        monkeypatch.setattr(starting, "start_service", AsyncMock(side_effect=AssertionError("it runs twice")))
         client = SimpleNamespace(
             clock=SimpleNamespace(monotonic=count().__next__, sleep=AsyncMock(side_effect=pass_time()))
         )
-        await _starting.start_in_order(
+        await starting.start_in_order(
             client, "shop", "default", list(map(prepare, objects.values())), apply, lambda *_: None, **options
         )
         return list(map(workloads.describe, applied))
@@ -90,7 +90,7 @@ async def test_a_container_that_the_node_has_yet_to_replace_is_waited_for(up, re
     ],
 )
 async def test_a_container_that_does_not_come_back_fails_with_its_reason(up, monkeypatch, reason, message):
-    monkeypatch.setattr(_starting, "CREATION_SECONDS", 5)
+    monkeypatch.setattr(starting, "CREATION_SECONDS", 5)
     with pytest.raises(DevError, match=message):
         await up(CHECK, "condition: service_healthy", waiting_again(reason))
 

@@ -11,11 +11,11 @@ import pytest
 from sextant._compose.errors import RefusalError
 from sextant._compose.workloads import run
 from sextant._compose.workloads.one_offs import OneOff
+from sextant._project.copy_back import CopyBack, Sources, database_digests
+from sextant._project.errors import DevError
+from sextant._project.sources.watching import take_snapshot
+from sextant._project.sync.planning import SyncedFile
 from sextant.api._projects import SOURCES_ANNOTATION
-from sextant.dev._copy_back import CopyBack, Sources, database_digests
-from sextant.dev._projects.watching import take_snapshot
-from sextant.dev.errors import DevError
-from sextant.dev.filesync.planning import SyncedFile
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import find_program
 from tests.unit.dev.test_dev_supervisor import Sandbox

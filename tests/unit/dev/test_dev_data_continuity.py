@@ -6,15 +6,15 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.copy_back import CopyBack, databases
+from sextant._project.copy_back.declarations import FILE_NAME
+from sextant._project.copy_back.ignored import ignored_snapshot
+from sextant._project.deploying.target import Target
+from sextant._project.sync.planning import plan_files
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._copy_back import CopyBack, databases
-from sextant.dev._copy_back.declarations import FILE_NAME
-from sextant.dev._copy_back.ignored import ignored_snapshot
-from sextant.dev._deploying.target import Target
 from sextant.dev._pipeline.advice import ignored_data
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.filesync.planning import plan_files
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import Container
 from sextant.foundation.programs import find_program

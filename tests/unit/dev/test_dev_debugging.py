@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from sextant._project.builds.building import Artifact
+from sextant._project.sources.project import BuildKind, Source
 from sextant.apimachinery.status import StatusError
 from sextant.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
 from sextant.client.resources import PODS, SERVICEACCOUNTS
-from sextant.dev._builds.building import Artifact
-from sextant.dev._projects.project import BuildKind, Source
 from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
 from sextant.testing.cluster import Cluster, ClusterOptions
 

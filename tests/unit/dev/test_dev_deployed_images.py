@@ -4,13 +4,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.copy_back import fetched, interpreters
+from sextant._project.copy_back.deployed_images import read_images
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import SYNC_ANNOTATION
 from sextant.api._project_updates import IMAGES_KEY
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.layout import Layout
-from sextant.dev._copy_back import fetched, interpreters
-from sextant.dev._copy_back.deployed_images import read_images
-from sextant.dev._manifests.workloads import SYNC_ANNOTATION
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import VirtualClock
 
 IMAGE = "registry.example/api:0123456789ab"

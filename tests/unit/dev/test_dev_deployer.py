@@ -4,6 +4,9 @@ import asyncio
 
 import pytest
 
+from sextant._project.deploying.applying import Deployer
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import (
     CONFIGMAPS,
@@ -17,9 +20,6 @@ from sextant.client.resources import (
     STATEFULSETS,
     STORAGECLASSES,
 )
-from sextant.dev._deploying.applying import Deployer
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import TransportError
 from tests.support.waits import becomes

@@ -6,13 +6,13 @@ import socket
 import pytest
 
 from sextant._diagnosis.sockets import parse_listeners
+from sextant._project.deploying.applying import revision_of
+from sextant._project.deploying.ports import LocalPorts, expose, reachable_ports, read_ownership
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.api._workloads.rollout import find_problem, is_rolled_out
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.layout import Layout
-from sextant.dev._deploying.applying import revision_of
-from sextant.dev._deploying.ports import LocalPorts, expose, reachable_ports, read_ownership
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import DevError
 from sextant.node.net.ownership import Ownership, ReservedPort
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port

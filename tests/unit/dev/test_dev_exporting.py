@@ -2,11 +2,11 @@
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.deploying.target import Target
+from sextant._project.pipeline.assembly import assemble
 from sextant.cli.commands.dev import dev
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._deploying.target import Target
-from sextant.dev._pipeline.assembly import assemble
 from sextant.foundation import yamlio
 from tests.support.cli_runner import CliRunner
 

@@ -13,22 +13,22 @@ from sextant._compose.workloads.reading import service_options
 from sextant._compose.workloads.removal import Remover
 from sextant._compose.workloads.removing import _remove_volumes
 from sextant._compose.workloads.session import Session
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.external_claims import require_external
+from sextant._project.pipeline.placement import Placer
+from sextant._project.records import Record, read_record, write_record
+from sextant._project.workloads.volumes import claim as new_claim
+from sextant._project.workloads.volumes import mounted_anonymously
 from sextant.apimachinery import meta
 from sextant.cli._compose.syntax import compose
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._deploying.applying import Deployer
-from sextant.dev._deploying.records import Record, read_record, write_record
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import workloads
-from sextant.dev._pipeline.external_claims import require_external
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev._pipeline.placement import Placer
-from sextant.dev.compose.volumes import claim as new_claim
-from sextant.dev.compose.volumes import mounted_anonymously
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions

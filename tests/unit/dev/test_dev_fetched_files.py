@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from sextant.dev._copy_back import fetched, interpreters
-from sextant.dev._copy_back.folder import Folder
-from sextant.dev.errors import DevError
+from sextant._project.copy_back import fetched, interpreters
+from sextant._project.copy_back.folder import Folder
+from sextant._project.errors import DevError
 from sextant.foundation.programs import find_program
 from tests.support import written_files
 from tests.unit.dev.test_dev_copy_back import write

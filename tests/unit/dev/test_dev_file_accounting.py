@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.dev._copy_back import CopyBack, Occasion, application_data, archives, copier
-from sextant.dev._copy_back.declarations import FILE_NAME, Declarations
+from sextant._project.copy_back import CopyBack, Occasion, application_data, archives, copier
+from sextant._project.copy_back.declarations import FILE_NAME, Declarations
+from sextant._project.errors import DevError
+from sextant._project.sources.languages.detection import ignore_rules
+from sextant._project.sources.watching import take_snapshot
+from sextant._project.sync.planning import SyncedFile
 from sextant.dev._pipeline.advice import uncopied_sources
-from sextant.dev._projects.languages.detection import ignore_rules
-from sextant.dev._projects.watching import take_snapshot
-from sextant.dev.errors import DevError
-from sextant.dev.filesync.planning import SyncedFile
 from sextant.foundation.programs import find_program
 from sextant.images.building.dockerignore import DockerIgnore
 from tests.support.clusters import until

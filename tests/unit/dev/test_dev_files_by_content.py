@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from sextant.dev._builds.building import input_snapshot
-from sextant.dev._manifests.local_files import local_file_names
-from sextant.dev._manifests.rendering import input_files
-from sextant.dev._projects.credentials import withheld_files
-from sextant.dev._projects.project import find_sources
+from sextant._project.builds.building import input_snapshot
+from sextant._project.manifests.local_files import local_file_names
+from sextant._project.manifests.rendering import input_files
+from sextant._project.sources.credentials import withheld_files
+from sextant._project.sources.project import find_sources
 from sextant.images.building.run_inputs import may_consume
 from tests.support.gitops_sources import write_tree
 

@@ -8,15 +8,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.dev._builds.building import Artifact, source_snapshot
-from sextant.dev._deploying.logs import LogFollower
-from sextant.dev._manifests import workloads
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.watch_rules import WatchAction, WatchRule
+from sextant._project.builds.building import Artifact, source_snapshot
+from sextant._project.deploying.logs import LogFollower
+from sextant._project.manifests import workloads
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.watch_rules import WatchAction, WatchRule
+from sextant._project.sync.planning import SyncedFile, outside_context, plan_files
+from sextant._project.sync.supervisor import SUPERVISOR, supervise
 from sextant.dev.filesync.image_diff import plan_image_update
-from sextant.dev.filesync.planning import SyncedFile, outside_context, plan_files
 from sextant.dev.filesync.reloading import Reloading, detect_reloading
-from sextant.dev.filesync.supervisor import SUPERVISOR, supervise
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import Container, Outcome, SyncError
 from sextant.foundation import inotify

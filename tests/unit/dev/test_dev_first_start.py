@@ -4,16 +4,16 @@ import json
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.manifests.ordering import Stage, StartQueue
+from sextant._project.workloads.lifecycle import DEPENDS_ON_ANNOTATION
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import workloads
-from sextant.dev._manifests.ordering import Stage, StartQueue
 from sextant.dev._pipeline.failures import FailedStartError
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.compose.lifecycle import DEPENDS_ON_ANNOTATION
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions

@@ -4,13 +4,13 @@ import errno
 
 import pytest
 
+from sextant._project.deploying.applying import Applied
+from sextant._project.deploying.rollout import Rollout
+from sextant._project.deploying.target import explain_full_disk
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.client.resources import NODES, PODS, SERVICEACCOUNTS
 from sextant.cluster.layout import Layout
-from sextant.dev._deploying.applying import Applied
-from sextant.dev._deploying.rollout import Rollout
-from sextant.dev._deploying.target import explain_full_disk
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import DevError
 from sextant.images.building.steps import BuildError
 from sextant.testing.cluster import Cluster, ClusterOptions
 

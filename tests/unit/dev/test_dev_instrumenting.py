@@ -6,15 +6,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.builds import instrumenting
+from sextant._project.builds.building import Artifact
+from sextant._project.builds.instrumenting import Instrumenter, detect_language, find_obstacle
+from sextant._project.builds.release import Project, Release
+from sextant._project.errors import Cause, DevError
+from sextant._project.manifests import workloads
+from sextant._project.sources.project import BuildKind, Source
 from sextant.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON
 from sextant.apimachinery.status import StatusError
-from sextant.dev._builds import instrumenting
-from sextant.dev._builds.building import Artifact
-from sextant.dev._builds.instrumenting import Instrumenter, detect_language, find_obstacle
-from sextant.dev._builds.release import Project, Release
-from sextant.dev._manifests import workloads
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev.errors import Cause, DevError
 from sextant.images.errors import UnavailableError
 
 

@@ -8,12 +8,12 @@ import sys
 
 import pytest
 
-from sextant.dev._builds.building import Artifact
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._projects.languages import generate_dockerfile
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev.errors import DevError
+from sextant._project.builds.building import Artifact
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.errors import DevError
+from sextant._project.sources.languages import generate_dockerfile
+from sextant._project.sources.project import BuildKind, Source
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerignore import DockerIgnore
 from tests.support.peers import needs_peer

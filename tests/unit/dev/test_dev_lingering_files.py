@@ -7,18 +7,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from sextant._compose.workloads import removing
+from sextant._project.copy_back import application_data
+from sextant._project.copy_back.left_files import Holder, Listing, file_nodes
+from sextant._project.copy_back.pods import _reader, execute
+from sextant._project.deploying.job_files import name_job_files
+from sextant._project.errors import DevError
+from sextant._project.records import Record
+from sextant._project.trust.approval import Trust
 from sextant.api._projects import REVISION_ANNOTATION, SERVICE_ANNOTATION, SOURCES_ANNOTATION
 from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FILES, annotation
 from sextant.apimachinery.status import failure
 from sextant.cli.commands.dev import dev
-from sextant.dev._copy_back import application_data
-from sextant.dev._copy_back.left_files import Holder, Listing, file_nodes
-from sextant.dev._copy_back.pods import _reader, execute
-from sextant.dev._deploying.job_files import name_job_files
-from sextant.dev._deploying.records import Record
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev._trust.approval import Trust
-from sextant.dev.errors import DevError
 from sextant.dev.filesync.syncer import _is_starting
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
@@ -114,7 +114,7 @@ async def test_a_node_that_may_have_files_and_does_not_tell_is_not_taken_for_emp
     tmp_path, monkeypatch, is_removal, nodes, ready, failing, code, warning
 ):
     record = None if nodes is None else Record("shop", "default", file_nodes=frozenset(nodes))
-    monkeypatch.setattr("sextant.dev._copy_back.left_files.read_record", AsyncMock(return_value=record))
+    monkeypatch.setattr("sextant._project.copy_back.left_files.read_record", AsyncMock(return_value=record))
     status = {
         "nodeInfo": {"containerRuntimeVersion": "sextant://1"},
         "conditions": [{"type": "Ready", "status": ready}],
@@ -182,7 +182,7 @@ def test_ctrl_c_at_a_terminal_offers_to_build_synced_edits_in(tmp_path, monkeypa
     monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
     monkeypatch.setattr("sextant.cli.commands.dev._run", run)
     trust = Trust(confirm=AsyncMock(side_effect=[answer]))
-    monkeypatch.setattr("sextant.dev._trust.asking.Trust", lambda **_: trust)
+    monkeypatch.setattr("sextant._project.trust.asking.Trust", lambda **_: trust)
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d")], catch_exceptions=False)
     assert modes == (["", "--once"] if is_built else [""])
     assert ("are in no image" in said.stderr) == (not is_built)

@@ -10,14 +10,14 @@ import pytest
 
 from sextant._diagnosis.listening import port_mismatch
 from sextant._diagnosis.sockets import application_sockets, listening_sockets
+from sextant._project.deploying.applying import Applied
+from sextant._project.deploying.listening import with_protocol, with_upstream
+from sextant._project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
+from sextant._project.deploying.rollout import Rollout
+from sextant._project.errors import Cause
+from sextant._project.manifests import workloads
 from sextant.api.pod_ports import DEBUG_PORT_ANNOTATION
 from sextant.client.resources import PODS
-from sextant.dev._deploying.applying import Applied
-from sextant.dev._deploying.listening import with_protocol, with_upstream
-from sextant.dev._deploying.ports import Endpoint, LocalPorts, Protocol, expose
-from sextant.dev._deploying.rollout import Rollout
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import Cause
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.testing.ports import free_port
 from tests.support.certificates import Authority
@@ -92,7 +92,7 @@ async def test_a_pod_that_hangs_up_as_it_is_replaced_does_not_hide_that_the_next
 
 
 async def test_a_port_is_asked_again_after_the_silence_of_a_pod_that_is_gone(monkeypatch):
-    monkeypatch.setattr("sextant.dev._deploying.listening._ask", AsyncMock(side_effect=[None, b"HTTP/1.1 200"]))
+    monkeypatch.setattr("sextant._project.deploying.listening._ask", AsyncMock(side_effect=[None, b"HTTP/1.1 200"]))
     assert (await with_protocol(Endpoint("web", 8000), VirtualClock())).protocol is Protocol.HTTP
 
 
@@ -153,7 +153,7 @@ async def test_a_program_at_rest_on_another_port_fails_before_the_timeout(monkey
 
 @pytest.mark.parametrize(("seconds", "left", "status"), [(60, [], 0), (0, [503, 504, 404], 502)])
 async def test_a_proxy_is_ready_once_its_upstream_answers(monkeypatch, seconds, left, status):
-    monkeypatch.setattr("sextant.dev._deploying.listening._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("sextant._project.deploying.listening._RETRY_SECONDS", 0.01)
     statuses, said = [502, 503, 504, 404], []
 
     async def answer(reader, writer):

@@ -4,14 +4,14 @@ import base64
 
 import pytest
 
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._builds.exporting import export_manifests
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._manifests import workloads
-from sextant.dev._manifests.local_files import mount_local_files
-from sextant.dev._projects.boundary import OutsideProjectError
-from sextant.dev.errors import DevError
+from sextant._project.builds.contents import find_contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.manifests.local_files import mount_local_files
+from sextant._project.sources.boundary import OutsideProjectError
+from sextant.dev._exporting import export_manifests
 
 GO = {"go.mod": "module shop", "main.go": "package main\nfunc main() {}"}
 

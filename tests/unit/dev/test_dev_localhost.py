@@ -3,12 +3,12 @@
 import pytest
 
 from sextant._diagnosis.sockets import application_sockets
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._manifests import workloads
-from sextant.dev._manifests.ordering import dependencies_of
-from sextant.dev._pipeline.localhost import relay_published_ports
+from sextant._project.builds.contents import find_contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.manifests import workloads
+from sextant._project.manifests.ordering import dependencies_of
+from sextant._project.pipeline.localhost import relay_published_ports
 
 COMPOSE = "services: {db: {image: a, ports: ['5433:5432']}, admin: {image: b, ports: ['8080:80', '80:81']}}"
 

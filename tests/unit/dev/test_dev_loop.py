@@ -6,18 +6,18 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from sextant._project.builds.building import Artifact, source_snapshot
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.deploying.applying import Applied
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import SYNC_ANNOTATION
 from sextant.api._project_updates import updates_in
 from sextant.cli.commands.dev import dev
 from sextant.client.resources import PODS
-from sextant.dev._builds.building import Artifact, source_snapshot
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._deploying.applying import Applied
-from sextant.dev._manifests.workloads import SYNC_ANNOTATION
 from sextant.dev._pipeline.failures import FailedStartError
 from sextant.dev._pipeline.loop import WatchLoop
-from sextant.dev.errors import DevError
 from sextant.dev.filesync.transfer import Container, Outcome
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError

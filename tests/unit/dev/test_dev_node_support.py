@@ -5,12 +5,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.deploying.node_support import check_node_support
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.api import docker_annotations
 from sextant.apimachinery.status import failure
 from sextant.cluster.layout import Layout
-from sextant.dev._deploying.node_support import check_node_support
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import DevError
 from sextant.node.machine.registration import Health, NodeInfo, node_status
 
 
@@ -57,7 +57,7 @@ async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(
 
 @pytest.mark.parametrize("is_loaded", [True, False])
 async def test_networks_that_cannot_be_separated_are_warned_of(tmp_path, monkeypatch, is_loaded):
-    monkeypatch.setattr("sextant.dev._deploying.node_support.is_loaded", lambda _: is_loaded)
+    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: is_loaded)
     metadata = {"name": "db-networks", "annotations": {docker_annotations.BEST_EFFORT: "true"}}
     policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
     warnings = await check_node_support(Mock(), [policy], Layout(tmp_path))

@@ -2,11 +2,11 @@
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.errors import DevError
 from sextant.cli.commands import dev
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import OLD_DEFAULTS, ClusterSettings, save_settings
-from sextant.dev._builds.options import DevOptions
-from sextant.dev.errors import DevError
 from tests.support.cli_runner import CliRunner
 
 NODE = {"web/package.json": '{"scripts": {"start": "node a.js"}}', "web/a.js": ""}

@@ -9,20 +9,20 @@ from types import SimpleNamespace
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.placement import Placer, running, settle
+from sextant._project.records import write_record
+from sextant._project.workloads import volumes
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CONFIGMAPS, NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, SERVICES
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._deploying.applying import Deployer
-from sextant.dev._deploying.records import write_record
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import workloads
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev._pipeline.placement import Placer, running, settle
-from sextant.dev.compose import volumes
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile_builders import clear_cache
 from sextant.images.remote.access import Access

@@ -8,17 +8,17 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from sextant._project.builds.building import _host_python
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.errors import DevError
+from sextant._project.manifests.rendering import find_manifests
+from sextant._project.sources.project import resource_name
+from sextant._project.sources.python_project import PythonProject, poetry_specifier
+from sextant._project.sources.watching import changed_files, take_snapshot
 from sextant.cli.main import cli
 from sextant.client.kubeconfig import single_user, write
-from sextant.dev._builds.building import _host_python
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._manifests.rendering import find_manifests
-from sextant.dev._projects.project import resource_name
-from sextant.dev._projects.python_project import PythonProject, poetry_specifier
-from sextant.dev._projects.scaffold import create_project
-from sextant.dev._projects.watching import changed_files, take_snapshot
-from sextant.dev.errors import DevError
+from sextant.dev._scaffold.files import create_project
 from sextant.images.building.dockerignore import DockerIgnore
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner

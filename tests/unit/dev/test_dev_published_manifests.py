@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.builds.contents import find_contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.errors import DevError
 from sextant.cli.commands.dev import dev
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._builds.options import DevOptions
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.errors import DevError
 from sextant.images.building.steps import BuildError
 from tests.support.cli_runner import CliRunner
 

@@ -5,13 +5,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.builds import python_fallback
+from sextant._project.builds.building import Artifact
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.pipeline import release_builder
+from sextant._project.sources.project import BuildKind
 from sextant.cluster.layout import Layout
-from sextant.dev._builds import python_fallback
-from sextant.dev._builds.building import Artifact
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._pipeline import release_builder
-from sextant.dev._projects.project import BuildKind
 from sextant.images.building.cache import BuildCache
 from sextant.images.errors import UnavailableError
 from sextant.images.remote.access import Access

@@ -6,16 +6,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.builds import building
+from sextant._project.builds.building import Artifact
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Project, Release
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.errors import DevError
+from sextant._project.pipeline import release_builder
+from sextant._project.sources.project import BuildKind, Source
 from sextant.api._project_updates import updates_in
 from sextant.cluster.layout import Layout
-from sextant.dev._builds import building
-from sextant.dev._builds.building import Artifact
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Project, Release
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._pipeline import release_builder
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import SystemClock
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerignore import DockerIgnore

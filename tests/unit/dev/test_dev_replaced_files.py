@@ -6,15 +6,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.dev._builds import building
-from sextant.dev._manifests import rendering as manifests
-from sextant.dev._manifests.private_copies import copy_kustomization
-from sextant.dev._projects.boundary import Boundary, OutsideProjectError
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.python_project import PythonProject
-from sextant.dev._projects.watching import take_snapshot
-from sextant.dev._trust.approval import Trust
-from sextant.dev._trust.sandbox import BuildSandbox
+from sextant._project.builds import building
+from sextant._project.manifests import rendering as manifests
+from sextant._project.manifests.private_copies import copy_kustomization
+from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.python_project import PythonProject
+from sextant._project.sources.watching import take_snapshot
+from sextant._project.trust.approval import Trust
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation.programs import run_program
 from sextant.images.building._secrets import BuildSecrets
 from sextant.images.building.cache import BuildCache

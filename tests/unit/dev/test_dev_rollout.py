@@ -2,11 +2,11 @@
 
 import pytest
 
+from sextant._project.deploying.applying import Applied
+from sextant._project.deploying.rollout import Rollout
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.client.resources import PODS, SERVICEACCOUNTS
-from sextant.dev._deploying.applying import Applied
-from sextant.dev._deploying.rollout import Rollout
-from sextant.dev._manifests import workloads
-from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import TransportError
 

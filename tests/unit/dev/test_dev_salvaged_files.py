@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant._project.copy_back import archives, salvaged
 from sextant.cluster.layout import Layout
-from sextant.dev._copy_back import archives, salvaged
 from sextant.runtime.errors import FailedPreconditionError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.pods import _salvage

@@ -36,10 +36,10 @@ MARKERS = ("home/marker", "data/pki/marker", "config", "allowed/marker", "shop/m
 INSTALL = """
 import asyncio, sys
 from pathlib import Path
-from sextant.dev._trust.approval import Trust
-from sextant.dev._projects.boundary import Boundary
+from sextant._project.trust.approval import Trust
+from sextant._project.sources.boundary import Boundary
 from sextant.dev.delivery.dependencies import install_dependencies
-from sextant.dev._trust.sandbox import BuildSandbox
+from sextant._project.trust.sandbox import BuildSandbox
 top = Path(sys.argv[1])
 trust = Trust(approves_all="yes" in sys.argv)
 sandbox = BuildSandbox(Boundary.of(top / "shop", [top / "allowed"]), top / "data", print, trust=trust)

@@ -5,12 +5,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.deploying.networks import join_networks, leave_other_networks
 from sextant.api.docker_annotations import TWIN_OF
 from sextant.apimachinery import meta
 from sextant.client.cache.indexer import Indexer
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, SERVICES
 from sextant.controllers.volumes.protection import FINALIZER, PVCProtectionController
-from sextant.dev._deploying.networks import join_networks, leave_other_networks
 from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster, ClusterOptions
 

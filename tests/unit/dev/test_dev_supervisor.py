@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.dev.filesync.planning import SyncedFile
+from sextant._project.sync.planning import SyncedFile
 from sextant.dev.filesync.transfer import pack
 from sextant.foundation.programs import find_program
 from sextant.testing.ports import free_port

@@ -2,19 +2,19 @@
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
+from sextant._project.deploying import listening
+from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.ports import Endpoint
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.placement import Placer
+from sextant._project.workloads import volumes
 from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
-from sextant.dev._deploying import listening
-from sextant.dev._deploying.applying import Deployer
-from sextant.dev._deploying.ports import Endpoint
-from sextant.dev._manifests import workloads
 from sextant.dev._pipeline.advice import migration_commands, replaced_images
-from sextant.dev._pipeline.placement import Placer
-from sextant.dev.compose import volumes
 from sextant.dev.debugging.runtimes import Runtime, add_debugger
 from sextant.dev.debugging.session import _inherited_variables
-from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
 
 

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.dev._builds.building import Artifact, BuildOptions, credential_files, source_snapshot
-from sextant.dev._builds.contents import find_contents
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Project, Release, unused_options
+from sextant._project.builds.building import Artifact, BuildOptions, credential_files, source_snapshot
+from sextant._project.builds.contents import find_contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Project, Release, unused_options
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.watch_rules import WatchAction, WatchRule
+from sextant._project.sync.planning import plan_files
 from sextant.dev._pipeline.loop import WatchLoop
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.watch_rules import WatchAction, WatchRule
-from sextant.dev.filesync.planning import plan_files
 from sextant.foundation.clock import SystemClock
 
 

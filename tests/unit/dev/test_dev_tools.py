@@ -4,16 +4,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.builds import building
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.toolbox import layout_beside
+from sextant._project.errors import DevError
+from sextant._project.pipeline import release_builder
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.python_project import PythonProject
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.dev._builds import building
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.toolbox import layout_beside
-from sextant.dev._pipeline import release_builder
 from sextant.dev._pipeline.loop import announce
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.python_project import PythonProject
-from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.steps import UNCONFINED, BuildError, run_step
 from sextant.images.remote.access import Access

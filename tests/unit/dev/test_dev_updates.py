@@ -6,13 +6,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.errors import DevError
+from sextant._project.sources.project import BuildKind, Source
 from sextant.api._project_updates import RECORD_LABEL, updates_in
 from sextant.apimachinery.status import failure
 from sextant.console.web import _projects
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.images.building._secrets import BuildSecrets
 

@@ -14,14 +14,14 @@ from sextant._diagnosis.log_analysis import Run, analyze
 from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.report import format_findings
 from sextant._diagnosis.snapshot import LogTail
+from sextant._project.compose_file.loading import load_model
+from sextant._project.sources.boundary import Boundary
+from sextant._project.workloads.completion import LocalNode, complete
+from sextant._project.workloads.translation import translate_model
 from sextant.api._projects import PROJECT_LABEL
 from sextant.api.changes import FieldChange
 from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK, STOPPED
 from sextant.apimachinery import meta
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev.compose._file.loading import load_model
-from sextant.dev.compose.completion import LocalNode, complete
-from sextant.dev.compose.translation import translate_model
 from tests.support.applications import obj
 from tests.unit.diagnosis.test_diagnosis_of_causes import change
 from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago, event

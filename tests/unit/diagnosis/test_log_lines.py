@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sextant._diagnosis.log_records import parse_records
-from sextant.dev._deploying.excerpts import excerpt
+from sextant._project.deploying.excerpts import excerpt
 from sextant.telemetry.exporters.explorer.line_fields import fields_of
 from sextant.telemetry.receivers.pod_logs.multiline import Joiner
 

@@ -50,6 +50,6 @@ def test_a_further_control_plane_says_where_the_engine_is(tmp_path, monkeypatch)
     monkeypatch.chdir(tmp_path)  # for a short path
     monkeypatch.setattr(starting, "load_settings", lambda _: ClusterSettings(**SHARED, pod_cidr="10.8.128.0/24"))
     monkeypatch.setattr(starting, "call_engine", AsyncMock(side_effect=starting.NoEngineError("none")))
-    monkeypatch.delattr("sextant.dev._deploying.target.start_cluster")
+    monkeypatch.delattr("sextant._project.deploying.target.start_cluster")
     with pytest.raises(RefusalError, match="first machine"):
         starting.start_engine(Layout(Path("data")), may_install=False)

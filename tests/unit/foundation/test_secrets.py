@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.wording import shorten
+from sextant._project.deploying.excerpts import excerpt
 from sextant.addons.pipelines.chains.provenance import without_credentials
 from sextant.api._workloads.diff import diff, mask, masked_again
 from sextant.api.changes import FieldChange
 from sextant.cluster.outbound import _redacted
-from sextant.dev._deploying.excerpts import excerpt
 from sextant.foundation._secrets import is_secret_name, mask_secrets, may_name_secret
 from sextant.plan.formats import conceal
 from sextant.plan.redaction import Redactor

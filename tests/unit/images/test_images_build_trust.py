@@ -10,11 +10,11 @@ from unittest import mock
 
 import pytest
 
+from sextant._project.sources.boundary import Boundary
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.cli.main import cli
 from sextant.cluster.images import open_build_cache
 from sextant.cluster.layout import Layout
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._trust.sandbox import BuildSandbox
 from sextant.dev.delivery.dependencies import install_dependencies
 from sextant.images.content import ContentStore
 from sextant.images.local import load_image

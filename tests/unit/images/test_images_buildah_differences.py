@@ -6,9 +6,9 @@ import pytest
 
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.images.building import context as classic
-from sextant.dev._builds.building import BuildOptions, parse_dockerfile
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import read_project
+from sextant._project.builds.building import BuildOptions, parse_dockerfile
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile

@@ -130,7 +130,7 @@ async def test_forms_of_the_file(registry, tmp_path):
 
 
 async def test_dev_pulls_the_images_of_manifests_with_the_users_login(registry, node, tmp_path):
-    from sextant.dev._deploying.pulls import LoginPulls
+    from sextant._project.deploying.pulls import LoginPulls
 
     def pod(image, policy=None, **spec):
         container = {"image": image} | ({"imagePullPolicy": policy} if policy else {})

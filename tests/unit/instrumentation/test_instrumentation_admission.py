@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from sextant._project.builds.instrumenting import _WEBHOOKS
 from sextant.addons.instrumentation.distributions import ANNOTATION_PREFIX, JAVA, NODEJS, PYTHON
 from sextant.apimachinery.status import suppress_status
 from sextant.client import resources as r
 from sextant.cluster.bundled.services import COLLECTOR
-from sextant.dev._builds.instrumenting import _WEBHOOKS
 from sextant.node.pod.environment import expand
 from sextant.runtime.spec.oci_spec import environment
 from sextant.testing.cluster import Cluster, ClusterOptions

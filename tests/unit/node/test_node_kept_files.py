@@ -3,9 +3,9 @@
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
+from sextant._project.deploying.node_support import check_node_support
 from sextant.api.docker_annotations import FILES_OF, KEEP_FILES
 from sextant.cri.annotations import KEPT_LAYER
-from sextant.dev._deploying.node_support import check_node_support
 from sextant.node.lifecycle.docker_features import request_features
 
 

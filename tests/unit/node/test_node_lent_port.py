@@ -6,13 +6,13 @@ import socket
 
 import pytest
 
+from sextant._project.deploying.ports import LocalPorts, expose
 from sextant.api._projects import PUBLISHES_ANNOTATION
 from sextant.api.hostports import LOOPBACK, Claim
 from sextant.client import resources as r
 from sextant.cluster.layout import Layout
 from sextant.cluster.port_table import port_table
 from sextant.cluster.settings import ClusterSettings
-from sextant.dev._deploying.ports import LocalPorts, expose
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.images.errors import CodedError
@@ -56,7 +56,7 @@ def test_the_port_is_lent_only_while_nothing_relies_on_it(tmp_path):
 @pytest.fixture
 def deploy(tmp_path, monkeypatch):
     """Return a function that deploys a service over its last deployment, and returns its port."""
-    monkeypatch.setattr("sextant.dev._deploying.ports.require_free", lambda *_: None)
+    monkeypatch.setattr("sextant._project.deploying.ports.require_free", lambda *_: None)
     ownership, live = Ownership(port_table(ClusterSettings(), Layout(tmp_path))), []
 
     def deploy(keys="image: x", target=5000, *, is_exact=True):

@@ -6,18 +6,18 @@ import socket
 
 import pytest
 
+from sextant._project.errors import DevError
+from sextant._project.sources.python_project import PythonProject
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKS
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, TEMPLATES
 from sextant.addons.pipelines.triggers.templates import render
 from sextant.client.resources import SECRETS
-from sextant.dev._projects.python_project import PythonProject
 from sextant.dev.delivery.dependencies import install_dependencies, requirements_for_tests
 from sextant.dev.delivery.initialization import Options, _proxy_of, initialize
 from sextant.dev.delivery.planning import project_directory
 from sextant.dev.delivery.repository import fetch_url
-from sextant.dev.errors import DevError
 from sextant.foundation import yamlio
 from sextant.images.registry.dependencies.rules import PYPI
 from sextant.testing.cluster import Cluster, ClusterOptions

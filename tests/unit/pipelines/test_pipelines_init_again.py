@@ -5,18 +5,18 @@ import re
 
 import pytest
 
+from sextant._project.errors import DevError
+from sextant._project.trust.approval import Trust
 from sextant.addons.pipelines.model.credentials import credential_files
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
 from sextant.addons.pipelines.triggers.kinds import GITPOLLERS, TEMPLATES
 from sextant.cli.main import cli
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS
-from sextant.dev._trust.approval import Trust
 from sextant.dev.delivery._pins import pinned_tool_image
 from sextant.dev.delivery._starting import start_run
 from sextant.dev.delivery._tokens import Tokens
 from sextant.dev.delivery.initialization import Options, initialize
 from sextant.dev.delivery.tools import ToolImages
-from sextant.dev.errors import DevError
 from sextant.images.content import ContentStore
 from sextant.images.local import load_image
 from sextant.images.oci.layout import write_archive, write_layer

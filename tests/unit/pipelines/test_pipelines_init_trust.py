@@ -8,6 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._project.errors import DevError
+from sextant._project.trust.approval import Trust
+from sextant._project.trust.review import host_access
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.taskrun.pod import PodBuilder
@@ -25,10 +28,7 @@ from sextant.client.resources import (
 )
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.dev._trust.approval import Trust
-from sextant.dev._trust.review import host_access
 from sextant.dev.delivery.initialization import Options, initialize
-from sextant.dev.errors import DevError
 from sextant.foundation import yamlio
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow_list

@@ -14,14 +14,14 @@ from sextant._compose import labels
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Privilege, ProjectPlan, ServicePlan, Unasked
 from sextant._compose.engine.client import Engine, ignoring
+from sextant._project.errors import DevError
+from sextant._project.workloads.mount_rules import create_folder
 from sextant.api._project_names import resource_name
-from sextant.dev.compose._mount_rules import create_folder
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:  # they take longer to load than a container takes to start
-    from sextant.dev._trust.approval import Approver, Trust
-    from sextant.dev._trust.review import Concern
+    from sextant._project.trust.approval import Approver, Trust
+    from sextant._project.trust.review import Concern
 
 
 def approve_unasked(plan: ProjectPlan, keys: Collection[str], engine: Engine, owners: Mapping[str, str]) -> bool:
@@ -55,7 +55,7 @@ def approve(
     """
     import asyncio
 
-    from sextant.dev._trust.approval import Approver
+    from sextant._project.trust.approval import Approver
 
     place, keys = plan.place, [key for key in keys if key in plan.services]
     approver = Approver(trust, plan.definition.directory, f"{server} {place.namespace}", place.data_directory, progress)
@@ -103,7 +103,7 @@ def _admit(service: ServicePlan) -> None:
 
 
 def _concern(service: ServicePlan, privileges: list[Privilege]) -> "Concern":
-    from sextant.dev._trust.review import Concern
+    from sextant._project.trust.review import Concern
 
     wanted = [f"{privilege.key} {privilege.value}".rstrip() for privilege in privileges]
     entry = (service.definition.original or service.definition).services[service.key]  # `wanted` has the flags of `run`
@@ -117,8 +117,8 @@ def _was_workload_approved(service: ServicePlan, approver: "Approver") -> bool:
     if not (place.data_directory / "approvals").exists():
         return False
     from sextant._compose.options import ServiceOptions
-    from sextant.dev._trust.review import Concern
-    from sextant.dev.compose.completion import for_review
+    from sextant._project.trust.review import Concern
+    from sextant._project.workloads.completion import for_review
 
     options = ServiceOptions(
         directory=definition.directory, name=place.project, define=lambda: definition, services=[service.key]

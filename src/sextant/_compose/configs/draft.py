@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from sextant._compose.configs.plans import Dropped, Privilege, ServicePlan, Unasked
-from sextant.dev.errors import DevError
+from sextant._project.errors import DevError
 from sextant.foundation.jsonio import JSONMapping
 
 

@@ -13,8 +13,8 @@ import orjson
 from sextant._compose import labels
 from sextant._compose.definition import Definition
 from sextant._compose.output import VERSION
+from sextant._project.errors import DevError
 from sextant.api._project_names import HOME_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, resource_name
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 _MAX_SETTINGS_BYTES = 950_000

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from sextant._compose import labels
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.engine.volumes import claim_of, list_volumes, mounted
+from sextant._project.workloads.volumes import anonymous_volume, holds_dependencies
 from sextant.api._project_names import DISPOSABLE_ANNOTATION, EXTERNAL_ANNOTATION, PROJECT_LABEL
-from sextant.dev.compose.volumes import anonymous_volume, holds_dependencies
 from sextant.foundation.jsonio import JSONObject
 
 

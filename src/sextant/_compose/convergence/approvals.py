@@ -11,8 +11,8 @@ def approve_services(project: Project, plan: ProjectPlan, services: Collection[s
     owners = _foreign_owners(project, plan)
     if approve_unasked(plan, services, project.engine, owners):
         return plan
+    from sextant._project.trust.asking import take_trust
     from sextant.client.kubeconfig import load
-    from sextant.dev._trust.asking import take_trust
 
     trust = take_trust(dict(vars(project.settings)))
     server = load([project.layout.kubeconfig]).client_config().server

@@ -30,7 +30,7 @@ from sextant._compose.engine.threads import Background, in_parallel
 from sextant._compose.engine.volumes import mounted
 from sextant._compose.errors import RefusalError
 from sextant._compose.moves import forget_volumes, read_former_services
-from sextant.dev.compose.volumes import holds_dependencies
+from sextant._project.workloads.volumes import holds_dependencies
 from sextant.foundation.jsonio import JSONObject
 
 

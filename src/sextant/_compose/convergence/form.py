@@ -8,13 +8,13 @@ from sextant._compose.convergence.cluster.services import labels_of_networks
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.convergence.cluster.storage import storage_obstacle
 from sextant._compose.workloads.session import Session
+from sextant._project.errors import DevError
 from sextant.api._containers import DROPPED_ANNOTATION
 from sextant.api._projects import PROJECT_LABEL, State
 from sextant.api.docker_annotations import SHARED_NETWORK
 from sextant.apimachinery import meta
 from sextant.client.resources import SERVICES
 from sextant.client.rest import Selection
-from sextant.dev.errors import DevError
 
 
 @in_session

@@ -18,9 +18,9 @@ from sextant._compose.engine.project import Container, Place, Project, list_cont
 from sextant._compose.engine.threads import in_parallel
 from sextant._compose.engine.volumes import mounted
 from sextant._docker.access import wait_for_engine
+from sextant._project.errors import DevError
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
-from sextant.dev.errors import DevError
 
 _SETTINGS = {
     **dict.fromkeys(("files", "profiles", "env_files", "allowed_paths"), ()),

@@ -8,7 +8,7 @@ from sextant._compose.definition import Definition
 from sextant._compose.engine.client import NOT_FOUND, ignoring
 from sextant._compose.engine.project import Project
 from sextant._compose.errors import RefusalError
-from sextant.dev.compose._file.syntax import duration
+from sextant._project.compose_file.syntax import duration
 from sextant.foundation.go.durations import parse_seconds
 from sextant.foundation.jsonio import JSONObject
 

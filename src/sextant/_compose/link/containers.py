@@ -30,10 +30,10 @@ from sextant._compose.workloads.lifecycle import save_unkept_files
 from sextant._compose.workloads.listing import ACTIVE, row_of
 from sextant._compose.workloads.logs import Printer, history_query, period_of, separate_streams
 from sextant._compose.workloads.session import Container, Session, containers_of, run_verb
+from sextant._project.records import Record, list_records, read_record
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS, start_service, stop_pods, stop_service
-from sextant.dev._deploying.records import Record, list_records, read_record
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -218,7 +218,7 @@ async def _remove(session: Session, flags: SimpleNamespace, name: str) -> None:
 
 
 async def _start(session: Session, name: str, *, stops_first: bool = False, grace_seconds: int | None = None) -> None:
-    from sextant.dev.compose._starting import STARTED, wait_for
+    from sextant._project.workloads.starting import STARTED, wait_for
 
     container = await _open(session, name)
     if container.is_one_off:
@@ -237,7 +237,7 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
 
 async def _require_mounts(session: Session, service: str) -> None:
     """Compare a service's mounts with its Compose files. As in Docker, it also starts when those are gone."""
-    from sextant.dev.compose._required_mounts import require_mounts_of_existing
+    from sextant._project.workloads.required_mounts import require_mounts_of_existing
 
     record = session.record
     if not (record and record.compose_files):

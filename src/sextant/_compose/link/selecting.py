@@ -7,7 +7,7 @@ from pathlib import Path
 from sextant._compose.errors import RefusalError, UnknownFieldError
 from sextant._compose.output import show
 from sextant._compose.workloads.session import Session
-from sextant.dev._deploying.records import Record, list_records, path_text
+from sextant._project.records import Record, list_records, path_text
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
 

@@ -25,7 +25,7 @@ def start_engine(layout: Layout, *, may_install: bool) -> None:
             "this machine has joined a cluster, and has no Docker engine: "
             "use the cluster's first machine, or 'sextant test --docker -- COMMAND'"
         )
-    from sextant.dev._deploying.target import start_cluster
+    from sextant._project.deploying.target import start_cluster
 
     start_cluster(layout, may_install=may_install)
     try:

@@ -10,16 +10,16 @@ from sextant._compose.output import show
 from sextant._compose.workloads.anonymous import DISPOSABLE, leave_dangling
 from sextant._compose.workloads.removal import Remover
 from sextant._compose.workloads.session import Session, confirm
+from sextant._project.deploying.shared_claims import is_lent
+from sextant._project.pipeline.external_claims import anonymous_in_use
+from sextant._project.records import Record, list_records
+from sextant._project.workloads.volumes import claims_of, object_name
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, ProjectService
 from sextant.api.docker_annotations import annotation
 from sextant.apimachinery import meta
 from sextant.client._projects import WORKLOAD_TYPES
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, ResourceType
-from sextant.dev._deploying.records import Record, list_records
-from sextant.dev._deploying.shared_claims import is_lent
-from sextant.dev._pipeline.external_claims import anonymous_in_use
-from sextant.dev.compose.volumes import claims_of, object_name
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 

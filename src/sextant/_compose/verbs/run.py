@@ -16,8 +16,8 @@ from sextant._compose.engine.threads import Background
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import wants_terminal
 from sextant._compose.overrides import for_one_off
-from sextant.dev.compose._file.syntax import split_command
-from sextant.dev.compose._file.variables import read_env_file
+from sextant._project.compose_file.syntax import split_command
+from sextant._project.compose_file.variables import read_env_file
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 

@@ -22,9 +22,9 @@ from sextant._compose.output import show
 from sextant._compose.overrides import chosen_services, scaled
 from sextant._compose.watching.rules import WatchedService
 from sextant._compose.watching.syncing import Edit, execute, sync
-from sextant.dev._projects.watch_rules import WatchAction
-from sextant.dev._projects.watching import EMPTY_FOLDER, Snapshot, changed_files, snapshot_of_files
-from sextant.dev.filesync.planning import covers
+from sextant._project.sources.watch_rules import WatchAction
+from sextant._project.sources.watching import EMPTY_FOLDER, Snapshot, changed_files, snapshot_of_files
+from sextant._project.sync.planning import covers
 from sextant.foundation import inotify
 from sextant.foundation.clock import SystemClock, timeout
 from sextant.foundation.errors import SextantError

@@ -8,10 +8,10 @@ from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Place
 from sextant._compose.definition import Definition
 from sextant._compose.engine.project import Project
-from sextant.dev._projects.watch_rules import WatchAction, WatchRule
-from sextant.dev._projects.watching import Snapshot, snapshot_of_files, take_snapshot, take_whole_snapshot
-from sextant.dev.compose.builds import take_watch_rules
-from sextant.dev.compose.service import Service
+from sextant._project.sources.watch_rules import WatchAction, WatchRule
+from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot, take_whole_snapshot
+from sextant._project.workloads.builds import take_watch_rules
+from sextant._project.workloads.service import Service
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file

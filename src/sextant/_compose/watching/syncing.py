@@ -13,9 +13,9 @@ from sextant._compose.convergence.hooks import run_hook
 from sextant._compose.engine.printer import Printer
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.errors import RefusalError
-from sextant.dev._projects.boundary import Boundary, OutsideProjectError
-from sextant.dev._projects.watch_rules import WatchRule
-from sextant.dev.filesync.planning import target_of
+from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant._project.sources.watch_rules import WatchRule
+from sextant._project.sync.planning import target_of
 from sextant.foundation.jsonio import JSONObject
 
 _PATHS_PER_COMMAND = 500

@@ -7,13 +7,13 @@ from collections.abc import Collection, Sequence
 
 from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
 from sextant._compose.workloads.removal import Remover
+from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import DISPOSABLE_ANNOTATION
 from sextant.api.docker_annotations import annotation, listed_names
 from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.client.rest import RestClient
-from sextant.dev.compose.volumes import claims_of
 from sextant.foundation.jsonio import JSONObject
 
 DISPOSABLE = DISPOSABLE_ANNOTATION

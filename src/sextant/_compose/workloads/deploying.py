@@ -21,21 +21,21 @@ from sextant._compose.workloads.placing import placed
 from sextant._compose.workloads.pulling import pull_all, pull_needed
 from sextant._compose.workloads.reading import folder_options, read_folder, service_options
 from sextant._compose.workloads.session import Session
+from sextant._project.builds.building import BuildOptions, parse_dockerfile
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Project, Release, read_project
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.pipeline.release_builder import ReleaseBuilder
+from sextant._project.sources.project import BuildKind
+from sextant._project.trust.build_grants import parse_ssh
+from sextant._project.workloads.required_mounts import require_mounts_of_existing
+from sextant._project.workloads.starting import wait_for
 from sextant.api._projects import resource_name
 from sextant.client._projects import start_service
-from sextant.dev._builds.building import BuildOptions, parse_dockerfile
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Project, Release, read_project
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._deploying.target import Target
 from sextant.dev._pipeline.loop import WatchLoop, announce
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev._pipeline.release_builder import ReleaseBuilder
-from sextant.dev._projects.project import BuildKind
-from sextant.dev._trust.build_grants import parse_ssh
-from sextant.dev.compose._required_mounts import require_mounts_of_existing
-from sextant.dev.compose._starting import wait_for
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 

@@ -19,7 +19,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
-    from sextant.dev._copy_back.application_data import ApplicationData
+    from sextant._project.copy_back.application_data import ApplicationData
 
 
 async def start(session: Session, flags: SimpleNamespace) -> None:
@@ -63,7 +63,7 @@ async def restart(session: Session, flags: SimpleNamespace) -> None:
 
 
 def _require_mounts(session: Session, services: Sequence[ProjectService]) -> None:
-    from sextant.dev.compose._required_mounts import require_mounts_of_existing
+    from sextant._project.workloads.required_mounts import require_mounts_of_existing
 
     if definition := session.definition:
         require_mounts_of_existing(definition.model, definition.boundary, services)
@@ -79,8 +79,8 @@ async def save_unkept_files(session: Session, services: Sequence[ProjectService]
 
 
 def application_data(session: Session) -> "ApplicationData":
-    from sextant.dev._copy_back.application_data import ApplicationData
-    from sextant.dev._trust.asking import take_trust
+    from sextant._project.copy_back.application_data import ApplicationData
+    from sextant._project.trust.asking import take_trust
 
     tell = partial(show, err=True)
     return ApplicationData(session.client, *session.place, session.layout.build_cache, tell, take_trust({}).confirm)
@@ -88,7 +88,7 @@ def application_data(session: Session) -> "ApplicationData":
 
 def _for_restart(workload: JSONObject) -> JSONObject:
     """Return a workload that only its dependencies with ``restart: true`` can keep from starting again."""
-    from sextant.dev._manifests.ordering import dependencies_of
+    from sextant._project.manifests.ordering import dependencies_of
 
     required = {*listed_names(workload, RESTARTS_WITH_ANNOTATION)} - {*listed_names(workload, OPTIONAL_ANNOTATION)}
     optional = ",".join(name for name in dependencies_of(workload) if name not in required)
@@ -127,7 +127,7 @@ async def kill_services(session: Session, services: Sequence[ProjectService]) ->
 
 
 async def _start_existing(session: Session, workloads: Sequence[JSONObject], wait_seconds: int | None = None) -> None:
-    from sextant.dev.compose._starting import start_in_order
+    from sextant._project.workloads.starting import start_in_order
 
     await start_in_order(session.client, *session.place, workloads, None, session.report, wait_seconds=wait_seconds)
 
@@ -144,7 +144,7 @@ async def stop_in_order(session: Session, services: Sequence[ProjectService], gr
 
 def _dependents_first(services: Sequence[ProjectService]) -> Iterator[list[ProjectService]]:
     """Yield groups of services on which none of a later group depends."""
-    from sextant.dev._manifests.ordering import dependencies_of
+    from sextant._project.manifests.ordering import dependencies_of
 
     left = list(services)
     while left:
@@ -155,7 +155,7 @@ def _dependents_first(services: Sequence[ProjectService]) -> Iterator[list[Proje
 
 
 async def wait_until_healthy(session: Session, names: Collection[str], seconds: int | None) -> None:
-    from sextant.dev.compose._starting import COMPLETED, RUNNING_OR_HEALTHY, wait_for
+    from sextant._project.workloads.starting import COMPLETED, RUNNING_OR_HEALTHY, wait_for
 
     workloads = [service.workload for service in await session.services(names)]
     conditions = {meta.name(obj): COMPLETED if obj["kind"] == "Job" else RUNNING_OR_HEALTHY for obj in workloads}

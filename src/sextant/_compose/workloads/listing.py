@@ -14,11 +14,11 @@ from sextant._compose.formatting import container_row, format_rows, publisher, s
 from sextant._compose.output import show
 from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant._docker.times import human_duration
+from sextant._project.records import list_records
 from sextant.api._projects import PROJECT_LABEL, Health, PublishedPort, Replica, State, published_ports
 from sextant.apimachinery import meta
 from sextant.client.resources import SERVICES
 from sextant.client.rest import Selection
-from sextant.dev._deploying.records import list_records
 from sextant.foundation.jsonio import JSONObject
 
 ACTIVE = (State.RUNNING, State.RESTARTING)

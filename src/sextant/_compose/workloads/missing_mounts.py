@@ -1,12 +1,12 @@
 """Tells the console, which cannot read Compose files, of services that were created without a writable mount."""
 
 from sextant._compose.definition import Choice, load_definition
+from sextant._project.records import Record
+from sextant._project.workloads.required_mounts import problems_of_existing
 from sextant.api._projects import MISSING_MOUNTS_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.client._projects import WORKLOAD_TYPES, list_services
 from sextant.client.rest import RestClient
-from sextant.dev._deploying.records import Record
-from sextant.dev.compose._required_mounts import problems_of_existing
 
 
 async def mark_missing_mounts(client: RestClient, record: Record) -> None:

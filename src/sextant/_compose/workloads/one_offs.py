@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sextant._compose.labels import WORKLOAD
+from sextant._project.errors import DevError
 from sextant.api import docker_annotations
 from sextant.api._projects import (
     CONTAINER_NAME_ANNOTATION,
@@ -16,7 +17,6 @@ from sextant.api._projects import (
 )
 from sextant.apimachinery import meta
 from sextant.cri.annotations import DIRECT_STREAMS
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 NAME_LABEL = WORKLOAD

@@ -10,6 +10,16 @@ from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads.anonymous import mark_disposable
 from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
 from sextant._compose.workloads.removal import Remover, anonymous_claims
+from sextant._project.builds.release import Release, read_project
+from sextant._project.deploying.applying import revision_of
+from sextant._project.deploying.earlier_pods import keep_earlier_stop_times
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.external_claims import require_external
+from sextant._project.sources.project import BuildKind
+from sextant._project.workloads.starting import Apply, start_in_order
+from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import HOLDING_FIELDS, RESTARTS_WITH_ANNOTATION, SERVICE_ANNOTATION, ProjectService
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import listed_names
@@ -19,17 +29,7 @@ from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._deploying.applying import revision_of
-from sextant.dev._deploying.earlier_pods import keep_earlier_stop_times
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import workloads
-from sextant.dev._pipeline.external_claims import require_external
 from sextant.dev._pipeline.pipeline import HandOver, Pipeline
-from sextant.dev._projects.project import BuildKind
-from sextant.dev.compose._starting import Apply, start_in_order
-from sextant.dev.compose.volumes import claims_of
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 

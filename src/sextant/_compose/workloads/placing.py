@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads.session import Session
+from sextant._project.builds.options import DevOptions
+from sextant._project.deploying.target import Target
+from sextant._project.pipeline.placement import running, settle
+from sextant._project.records import read_record
 from sextant.client.kubeconfig import load
 from sextant.cluster.images import open_build_cache
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._deploying.records import read_record
-from sextant.dev._deploying.target import Target
-from sextant.dev._pipeline.placement import running, settle
 from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import user_access
 

@@ -9,13 +9,13 @@ from sextant._compose.definition import Definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads.session import Session
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Project, read_project
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.trust.asking import take_trust
 from sextant.apimachinery import meta
 from sextant.cluster.settings import load_settings
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Project, read_project
-from sextant.dev._manifests import workloads
-from sextant.dev._trust.asking import take_trust
-from sextant.dev.errors import DevError
 
 
 def _common_options(session: Session) -> dict[str, Any]:

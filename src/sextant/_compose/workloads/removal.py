@@ -5,6 +5,9 @@ from collections.abc import Collection, Iterable
 
 from sextant._compose.definition import Definition
 from sextant._compose.labels import served_workload
+from sextant._project.deploying.shared_claims import is_lent
+from sextant._project.errors import DevError
+from sextant._project.workloads.volumes import claims_of, object_name
 from sextant.api._projects import ONE_OFF_LABEL, PROJECT_LABEL, ProjectService
 from sextant.apimachinery import meta
 from sextant.client._apply.journal import wait_until_gone
@@ -13,9 +16,6 @@ from sextant.client._projects import WORKLOAD_TYPES, stop_service
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, SERVICES, ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.dev._deploying.shared_claims import is_lent
-from sextant.dev.compose.volumes import claims_of, object_name
-from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 

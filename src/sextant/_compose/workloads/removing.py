@@ -14,6 +14,15 @@ from sextant._compose.workloads.anonymous import leave_dangling
 from sextant._compose.workloads.lifecycle import application_data, save_unkept_files, stop_in_order
 from sextant._compose.workloads.removal import Remover, anonymous_claims, named_claims
 from sextant._compose.workloads.session import Container, Session, confirm, containers_of
+from sextant._project.builds.options import DevOptions
+from sextant._project.copy_back import copy_scope
+from sextant._project.copy_back.fetched import FetchedFiles
+from sextant._project.copy_back.salvaged import SalvagedFiles
+from sextant._project.deploying.applying import Deployer
+from sextant._project.errors import DevError
+from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external
+from sextant._project.trust.asking import take_trust
+from sextant._project.workloads.volumes import object_name
 from sextant.api._projects import (
     EXTERNAL_ANNOTATION,
     PROJECT_LABEL,
@@ -26,15 +35,6 @@ from sextant.apimachinery import meta
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SERVICES
 from sextant.client.rest import Selection
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._copy_back import copy_scope
-from sextant.dev._copy_back.fetched import FetchedFiles
-from sextant.dev._copy_back.salvaged import SalvagedFiles
-from sextant.dev._deploying.applying import Deployer
-from sextant.dev._pipeline.external_claims import anonymous_in_use, possibly_external
-from sextant.dev._trust.asking import take_trust
-from sextant.dev.compose.volumes import object_name
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 FILES_LEFT = (

@@ -17,6 +17,10 @@ from sextant._compose.workloads.runtime import NoContainerError
 from sextant._compose.workloads.session import REMOVED_BY, Container, Session, ending_signals
 from sextant._compose.workloads.up import handle_orphans, is_running
 from sextant._compose.workloads.written_sources import NotCopiedError
+from sextant._project.compose_file.syntax import split_command
+from sextant._project.compose_file.variables import read_env_file
+from sextant._project.deploying.remote_claims import remote_claims
+from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import FIELD_MANAGER, SOURCES_ANNOTATION, Health, ProjectService, State, replica_of
 from sextant.api._workloads.rollout import find_problem
 from sextant.apimachinery import meta
@@ -27,10 +31,6 @@ from sextant.client.resources import PODS, SERVICES
 from sextant.client.rest import Selection
 from sextant.cluster.invocation import to_type
 from sextant.cluster.settings import load_settings
-from sextant.dev._deploying.remote_claims import remote_claims
-from sextant.dev.compose._file.syntax import split_command
-from sextant.dev.compose._file.variables import read_env_file
-from sextant.dev.compose.volumes import claims_of
 from sextant.foundation import exit_codes
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject

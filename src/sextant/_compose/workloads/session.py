@@ -20,6 +20,8 @@ from sextant._compose.identity import find_named_by_dev, find_record, new_name
 from sextant._compose.output import show
 from sextant._compose.workloads.one_offs import AUTO_REMOVE
 from sextant._compose.workloads.runtime import LocalRuntime
+from sextant._project.errors import DevError
+from sextant._project.records import Record, find_project, list_records, path_text
 from sextant.api._containers import is_engine_pod
 from sextant.api._projects import (
     CONTAINER_NAME_ANNOTATION,
@@ -41,8 +43,6 @@ from sextant.client.kubeconfig import load
 from sextant.client.resources import PODS
 from sextant.client.rest import DeleteOptions, RestClient, Selection
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
-from sextant.dev._deploying.records import Record, find_project, list_records, path_text
-from sextant.dev.errors import DevError
 from sextant.foundation import exit_codes
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
@@ -160,10 +160,10 @@ class Session(Context):
         return path_text(self.definition.files[0]) not in self.record.compose_files
 
     async def _start_cluster(self, *, needs_project: bool) -> None:
-        from sextant.dev._builds.options import DevOptions
-        from sextant.dev._builds.release import read_project
-        from sextant.dev._deploying.target import start_cluster
-        from sextant.dev._trust.approval import Trust
+        from sextant._project.builds.options import DevOptions
+        from sextant._project.builds.release import read_project
+        from sextant._project.deploying.target import start_cluster
+        from sextant._project.trust.approval import Trust
 
         if needs_project and not self.definition:  # a folder with nothing to run starts no cluster
             options = DevOptions(

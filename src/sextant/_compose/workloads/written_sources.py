@@ -1,4 +1,4 @@
-"""Brings the files that an ``exec`` writes into a project's sources to its folder, by ``dev._copy_back``."""
+"""Brings the files that an ``exec`` writes into a project's sources to its folder, by ``_project.copy_back``."""
 
 import contextlib
 import os
@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from sextant._compose.output import show
+from sextant._project.records import read_record, run_lock
 from sextant.api._projects import HOME_LABEL, PROJECT_LABEL, SOURCES_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.client._stdio.channels import ExecError
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout, default_data_dir
-from sextant.dev._deploying.records import read_record, run_lock
 from sextant.foundation.errors import SextantError, flatten, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 if TYPE_CHECKING:
-    from sextant.dev._copy_back import CopyBack
+    from sextant._project.copy_back import CopyBack
 
 _NOT_COPIED = "the command's files are not copied to the folder"
 _FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
@@ -62,7 +62,7 @@ async def copying_back(
 
 async def _finish(copier: "CopyBack") -> str:
     """Copy the files and name them. Return what has failed, or ""."""
-    from sextant.dev._copy_back import copy_scope, names
+    from sextant._project.copy_back import copy_scope, names
 
     try:
         _, warnings = await copier.finish()
@@ -81,8 +81,8 @@ async def _begin(
 ) -> "CopyBack | None":
     if sys.platform != "linux":
         raise ExecError("its project was deployed from another machine")
-    from sextant.dev._copy_back import CopyBack, Occasion, Sources, copy_scope
-    from sextant.dev._copy_back.pods import execute
+    from sextant._project.copy_back import CopyBack, Occasion, Sources, copy_scope
+    from sextant._project.copy_back.pods import execute
 
     if (scope := copy_scope()) == "none":
         return None

@@ -9,10 +9,10 @@ import click
 from click.core import ParameterSource
 
 from sextant._compose.dispatch import run_command
+from sextant._project.compose_file.loading import find_compose_files
+from sextant._project.sources.boundary import UNBOUNDED
 from sextant.cli._compose.syntax import compose, defaults_of
 from sextant.cli.options import NAMES
-from sextant.dev._projects.boundary import UNBOUNDED
-from sextant.dev.compose._file.loading import find_compose_files
 
 _SHARED = ("profiles", "allowed_paths", "approves_all", "is_strict", "no_install", "data_dir")
 _ACCEPTED = {*_SHARED, "directory", "docker", "once", "manifests", "timeout", "local", "no_instrument", "no_manifests"}

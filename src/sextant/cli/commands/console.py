@@ -114,8 +114,8 @@ async def _check_mounts(layout: Layout, config: "ClientConfig") -> None:
     if not (running_settings(layout, config.server) and os.access(layout.build_cache / "projects", os.W_OK)):
         return
     from sextant._compose.workloads.missing_mounts import mark_missing_mounts
+    from sextant._project.records import list_records, run_lock
     from sextant.cluster.wiring.remote import remote_endpoint
-    from sextant.dev._deploying.records import list_records, run_lock
 
     with _warning_of_failure("the mounts of Compose services are not checked"):
         async with remote_endpoint(layout.kubeconfig).client("sextant") as client:
@@ -141,7 +141,7 @@ async def _toolbox(layout: Layout, config: "ClientConfig") -> "Toolbox | None":
     """Give the local node the image of debug shells, which the console's server has no right to do."""
     if not is_linux():
         return None
-    from sextant.dev._builds.toolbox import load_toolbox
+    from sextant._project.builds.toolbox import load_toolbox
     from sextant.foundation.errors import SextantError, one_sentence
 
     try:

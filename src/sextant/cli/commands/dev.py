@@ -18,8 +18,8 @@ from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
-    from sextant.dev._builds.options import DevOptions
-    from sextant.dev._deploying.target import Target
+    from sextant._project.builds.options import DevOptions
+    from sextant._project.deploying.target import Target
     from sextant.dev._pipeline.pipeline import Pipeline
 
 _ARGUMENTS = "sextant.dev.arguments"
@@ -37,7 +37,7 @@ def init(directory: Path, operator: bool = False) -> int:
       sextant init shop && sextant dev shop
       sextant init --operator greeter && pytest greeter
     """
-    from sextant.dev._projects.scaffold import create_operator_project, create_project
+    from sextant.dev._scaffold.files import create_operator_project, create_project
     from sextant.foundation.installer import install_command, module_command
 
     for file in create_operator_project(directory) if operator else create_project(directory):
@@ -155,8 +155,8 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
     import asyncio
     from dataclasses import replace
 
-    from sextant.dev._builds.release import read_project
-    from sextant.dev.errors import DevError
+    from sextant._project.builds.release import read_project
+    from sextant._project.errors import DevError
 
     modes = {"--once": once, "--delete": delete, "--debug": flags["debug"], "--print": flags["prints"]}
     modes["--print-dockerfile"] = flags["print_dockerfile"]
@@ -200,8 +200,8 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
 
 
 def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connection, *, is_local: bool) -> int:
+    from sextant._project.deploying.target import foreign_context
     from sextant.cli._compose.dev import refuse_other_flags, run_on_engine
-    from sextant.dev._deploying.target import foreign_context
     from sextant.foundation.errors import SextantError
 
     context = click.get_current_context()
@@ -242,8 +242,8 @@ def _report_interruption(remove: str, synced: list[str], *, is_local: bool) -> N
 def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: bool) -> None:
     import asyncio
 
-    from sextant.dev._builds.exporting import export_dockerfile, export_manifests
-    from sextant.dev._builds.release import read_project
+    from sextant._project.builds.release import read_project
+    from sextant.dev._exporting import export_dockerfile, export_manifests
     from sextant.foundation import yamlio
 
     project = asyncio.run(read_project(options, namespace, is_local=False))
@@ -257,11 +257,11 @@ def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: 
 
 
 def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
+    from sextant._project.builds.building import BuildOptions
+    from sextant._project.builds.contents import ManifestChoice
+    from sextant._project.builds.options import DevOptions
+    from sextant._project.sources.project import resource_name
     from sextant.cli.durations import parse_duration
-    from sextant.dev._builds.building import BuildOptions
-    from sextant.dev._builds.contents import ManifestChoice
-    from sextant.dev._builds.options import DevOptions
-    from sextant.dev._projects.project import resource_name
 
     if flags["no_manifests"] and flags["manifests"]:
         raise click.UsageError("--no-manifests and --filename exclude each other")
@@ -301,8 +301,8 @@ def _selected_context(connection: Connection, *, is_local: bool) -> tuple[list[P
 
 
 def _has_old_defaults(layout: Layout, connection: Connection, *, is_local: bool) -> bool:
+    from sextant._project.deploying.target import foreign_context
     from sextant.cluster.settings import load_settings
-    from sextant.dev._deploying.target import foreign_context
 
     settings = load_settings(layout)
     if settings is None or not settings.has_old_defaults:
@@ -315,8 +315,8 @@ def _target(layout: Layout, connection: Connection, options: "DevOptions", **fla
 
     Any other cluster is refused unless it is allowed by name.
     """
+    from sextant._project.deploying.target import Target, foreign_context, start_cluster
     from sextant.client.kubeconfig import load
-    from sextant.dev._deploying.target import Target, foreign_context, start_cluster
 
     if connection.server or connection.user or connection.groups or connection.request_timeout:
         raise click.UsageError("dev takes its server and user from a context: use --context or --kubeconfig")
@@ -348,11 +348,11 @@ async def _run(
     from dataclasses import replace
 
     from sextant._compose.convergence.handover import hand_over
+    from sextant._project.pipeline.placement import Placer, running, settle
     from sextant.client.endpoint import connect
     from sextant.cluster.images import open_build_cache
     from sextant.dev._pipeline.loop import WatchLoop
     from sextant.dev._pipeline.pipeline import Pipeline
-    from sextant.dev._pipeline.placement import Placer, running, settle
     from sextant.dev.debugging.session import DebugSession
     from sextant.images.remote.access import user_access
 

@@ -40,9 +40,9 @@ def down(data_dir: Path) -> int:
 
 async def _salvage_unkept_files(layout: Layout) -> None:
     """Name the projects whose containers will start without their files, and ask the runtime for those."""
+    from sextant._project.records import list_records
     from sextant.cluster.upgrade._affected import projects_with_unkept_files
     from sextant.cluster.wiring.remote import remote_endpoint
-    from sextant.dev._deploying.records import list_records
     from sextant.wire.http.messages import TransportError
 
     try:
@@ -50,7 +50,7 @@ async def _salvage_unkept_files(layout: Layout) -> None:
             projects = await asyncio.wait_for(projects_with_unkept_files(client), _ANSWER_SECONDS)
             if not projects:
                 return
-            from sextant.dev._copy_back.salvaged import SalvagedFiles
+            from sextant._project.copy_back.salvaged import SalvagedFiles
 
             report_warning(f"0.2.0's containers will start again without their files: {', '.join(sorted(projects))}")
             for record in (one for one in await list_records(client) if one.name in projects):

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 from http import HTTPStatus
 from pathlib import Path
 
+from sextant._project.errors import DevError
+from sextant._project.records import Record, list_records, path_text
 from sextant.api._projects import HOME_LABEL, PROJECT_LABEL
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.cli.kubectl.session import Session
 from sextant.cli.output import show
-from sextant.dev._deploying.records import Record, list_records, path_text
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 

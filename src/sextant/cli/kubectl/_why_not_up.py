@@ -7,6 +7,7 @@ from sextant._compose.definition import Choice, Definition, load_definition
 from sextant._diagnosis.apps import PROJECT_KIND
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.wording import listing
+from sextant._project.records import Record
 from sextant.api._project_updates import Update, updates_in
 from sextant.api._projects import RECORD_PREFIX, resource_name
 from sextant.cli.kubectl._other_projects import projects_here, readable_records
@@ -16,7 +17,6 @@ from sextant.client._projects import list_services
 from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.layout import Layout
-from sextant.dev._deploying.records import Record
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
@@ -52,7 +52,7 @@ def read_files(record: Record | None = None) -> Definition | Finding | None:
         return None
     try:
         if definition := load_definition(_choice(record)):
-            from sextant.dev.compose.translation import translate_model
+            from sextant._project.workloads.translation import translate_model
 
             definition.require_complete(())
             translate_model(definition.model, definition.boundary, is_local=True, is_exact=True)

@@ -7,6 +7,7 @@ import click
 from sextant._diagnosis.apps import PROJECT_KIND
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
+from sextant._project.records import Record
 from sextant.api._containers import CONTAINER_LABEL, state_of
 from sextant.api._projects import EXACT_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION
 from sextant.api.docker_annotations import annotation
@@ -16,7 +17,6 @@ from sextant.cli.kubectl.session import Session
 from sextant.client._projects import list_services
 from sextant.client.resources import EVENTS, PODS, SERVICES
 from sextant.client.rest import Selection
-from sextant.dev._deploying.records import Record
 from sextant.foundation.jsonio import JSONObject
 
 NOT_RUNNING = "is not running: 'sextant compose up' starts it, or says why it cannot"

@@ -88,7 +88,7 @@ async def _debug_container(session: Session, pod: JSONObject, target: str, image
     """Start a debug container for ``target``, and return its name."""
     toolbox = None
     if not image and is_linux():
-        from sextant.dev._builds.toolbox import layout_beside, load_toolbox
+        from sextant._project.builds.toolbox import layout_beside, load_toolbox
 
         layout = layout_beside(session.kubeconfigs, session.server)
         toolbox = await load_toolbox(layout, session.server, partial(show, err=True))

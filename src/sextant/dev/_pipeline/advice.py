@@ -4,13 +4,13 @@ from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 
 from sextant._diagnosis.known_images import known_image
+from sextant._project.builds.release import Project, Release
+from sextant._project.copy_back.names import listed
+from sextant._project.manifests import workloads
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.python_project import PythonProject
+from sextant._project.sources.watching import CONFLICT_SUFFIX
 from sextant.cluster.invocation import to_type
-from sextant.dev._builds.release import Project, Release
-from sextant.dev._copy_back.names import listed
-from sextant.dev._manifests import workloads
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.python_project import PythonProject
-from sextant.dev._projects.watching import CONFLICT_SUFFIX
 
 _PUBLISHERS = frozenset({"library", "bitnami", "bitnamilegacy", "chainguard", "confluentinc", "grafana", "prom"})
 

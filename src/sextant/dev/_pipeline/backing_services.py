@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from sextant._diagnosis.sockets import application_sockets
-from sextant.dev._builds.release import Release
-from sextant.dev._deploying.listening import OTHER_PROTOCOLS
-from sextant.dev._deploying.ports import reachable_ports
-from sextant.dev._deploying.rollout import Rollout
-from sextant.dev._manifests import workloads
-from sextant.dev.compose.completion import runs_the_images_server
+from sextant._project.builds.release import Release
+from sextant._project.deploying.listening import OTHER_PROTOCOLS
+from sextant._project.deploying.ports import reachable_ports
+from sextant._project.deploying.rollout import Rollout
+from sextant._project.manifests import workloads
+from sextant._project.workloads.completion import runs_the_images_server
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress

@@ -14,16 +14,16 @@ from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.services import selector_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.sockets import application_sockets
+from sextant._project.builds.release import Release
+from sextant._project.deploying.target import Target
+from sextant._project.errors import Cause, DevError
+from sextant._project.manifests.workloads import describe
+from sextant._project.sources.env_samples import uncopied_sample
+from sextant._project.sources.project import BuildKind
 from sextant.api._workloads.rollout import is_awaited
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
 from sextant.cluster.invocation import to_type
-from sextant.dev._builds.release import Release
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests.workloads import describe
-from sextant.dev._projects.env_samples import uncopied_sample
-from sextant.dev._projects.project import BuildKind
-from sextant.dev.errors import Cause, DevError
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
 

@@ -7,26 +7,26 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sextant._project.builds.building import Artifact, input_snapshot
+from sextant._project.builds.contents import Contents
+from sextant._project.builds.release import Release
+from sextant._project.copy_back.declarations import may_be_declared_data
+from sextant._project.copy_back.names import is_data
+from sextant._project.deploying.logs import LogFollower, list_pods
+from sextant._project.deploying.ports import Protocol
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.manifests.rendering import input_files
+from sextant._project.sources.project import Source
+from sextant._project.sources.watching import Snapshot, changed_files, snapshot_of_files, take_snapshot
+from sextant._project.sync.planning import SyncPlan, is_compiled, outside_context, plan_files
 from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
-from sextant.dev._builds.building import Artifact, input_snapshot
-from sextant.dev._builds.contents import Contents
-from sextant.dev._builds.release import Release
-from sextant.dev._copy_back.declarations import may_be_declared_data
-from sextant.dev._copy_back.names import is_data
-from sextant.dev._deploying.logs import LogFollower, list_pods
-from sextant.dev._deploying.ports import Protocol
-from sextant.dev._manifests import workloads
-from sextant.dev._manifests.rendering import input_files
 from sextant.dev._pipeline.failures import FailedStartError
 from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev._projects.project import Source
-from sextant.dev._projects.watching import Snapshot, changed_files, snapshot_of_files, take_snapshot
-from sextant.dev.errors import DevError
 from sextant.dev.filesync.image_diff import plan_image_update
 from sextant.dev.filesync.own_writes import OwnWrites
-from sextant.dev.filesync.planning import SyncPlan, is_compiled, outside_context, plan_files
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import UnreachableError
 from sextant.foundation import inotify

@@ -10,6 +10,53 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sextant._diagnosis.sockets import Sockets, application_sockets
+from sextant._project.builds.building import Artifact, input_snapshot
+from sextant._project.builds.instrumenting import Instrumenter
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project, reread_local_files, unused_options
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.copy_back.application_data import ApplicationData
+from sextant._project.copy_back.declarations import Declarations
+from sextant._project.copy_back.fetched import FetchedFiles, keep_for_fetching
+from sextant._project.copy_back.left_files import file_nodes
+from sextant._project.copy_back.salvaged import SalvagedFiles
+from sextant._project.copy_back.writers import Writer
+from sextant._project.deploying.applying import Applied, Deployer, is_pruned, revision_of
+from sextant._project.deploying.charts.generated import GeneratedValues
+from sextant._project.deploying.charts.hooks import Hooks
+from sextant._project.deploying.earlier_pods import keep_earlier_pods
+from sextant._project.deploying.listening import with_upstream
+from sextant._project.deploying.networks import join_networks, leave_other_networks
+from sextant._project.deploying.node_support import check_node_support
+from sextant._project.deploying.ports import (
+    Endpoint,
+    LocalPorts,
+    Protocol,
+    expose,
+    free_idle_ports,
+    is_forwarded,
+    reachable_ports,
+    read_ownership,
+)
+from sextant._project.deploying.pulls import LoginPulls
+from sextant._project.deploying.remote_claims import remote_claims
+from sextant._project.deploying.rollout import Rollout
+from sextant._project.deploying.target import Target
+from sextant._project.deploying.upstreams import explain_missing_upstream
+from sextant._project.errors import Cause, DevError, ending_with
+from sextant._project.manifests import workloads
+from sextant._project.manifests.ordering import StartQueue
+from sextant._project.pipeline.assembly import assemble
+from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external, share_client_volumes
+from sextant._project.pipeline.localhost import may_listen_on_loopback
+from sextant._project.pipeline.release_builder import ReleaseBuilder
+from sextant._project.records import Record, delete_record, read_record, write_record
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.sources.watching import Snapshot
+from sextant._project.trust.approval import Approver
+from sextant._project.trust.review import review
+from sextant._project.workloads.completion import follow_claims, for_review
+from sextant._project.workloads.required_mounts import require_mounts
 from sextant.addons.instrumentation.distributions import JAVA
 from sextant.api._projects import EXTERNAL_ANNOTATION, REVISION_ANNOTATION
 from sextant.api._workloads.rollout import condition, find_problem, has_missed_image
@@ -21,57 +68,10 @@ from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
-from sextant.dev._builds.building import Artifact, input_snapshot
-from sextant.dev._builds.instrumenting import Instrumenter
-from sextant.dev._builds.options import DevOptions
-from sextant.dev._builds.release import Release, read_project, reread_local_files, unused_options
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._copy_back.application_data import ApplicationData
-from sextant.dev._copy_back.declarations import Declarations
-from sextant.dev._copy_back.fetched import FetchedFiles, keep_for_fetching
-from sextant.dev._copy_back.left_files import file_nodes
-from sextant.dev._copy_back.salvaged import SalvagedFiles
-from sextant.dev._copy_back.writers import Writer
-from sextant.dev._deploying.applying import Applied, Deployer, is_pruned, revision_of
-from sextant.dev._deploying.charts.generated import GeneratedValues
-from sextant.dev._deploying.charts.hooks import Hooks
-from sextant.dev._deploying.earlier_pods import keep_earlier_pods
-from sextant.dev._deploying.listening import with_upstream
-from sextant.dev._deploying.networks import join_networks, leave_other_networks
-from sextant.dev._deploying.node_support import check_node_support
-from sextant.dev._deploying.ports import (
-    Endpoint,
-    LocalPorts,
-    Protocol,
-    expose,
-    free_idle_ports,
-    is_forwarded,
-    reachable_ports,
-    read_ownership,
-)
-from sextant.dev._deploying.pulls import LoginPulls
-from sextant.dev._deploying.records import Record, delete_record, read_record, write_record
-from sextant.dev._deploying.remote_claims import remote_claims
-from sextant.dev._deploying.rollout import Rollout
-from sextant.dev._deploying.target import Target
-from sextant.dev._deploying.upstreams import explain_missing_upstream
-from sextant.dev._manifests import workloads
-from sextant.dev._manifests.ordering import StartQueue
 from sextant.dev._pipeline.advice import ignored_data, migration_commands, replaced_images, uncopied_sources
-from sextant.dev._pipeline.assembly import assemble
 from sextant.dev._pipeline.backing_services import wait_for_backing_services
-from sextant.dev._pipeline.external_claims import anonymous_in_use, possibly_external, share_client_volumes
 from sextant.dev._pipeline.failures import diagnosis_lines, explain_failed_start, missing_image_hints
-from sextant.dev._pipeline.localhost import may_listen_on_loopback
-from sextant.dev._pipeline.release_builder import ReleaseBuilder
-from sextant.dev._projects.project import BuildKind, Source
-from sextant.dev._projects.watching import Snapshot
-from sextant.dev._trust.approval import Approver
-from sextant.dev._trust.review import review
-from sextant.dev.compose._required_mounts import require_mounts
-from sextant.dev.compose.completion import follow_claims, for_review
 from sextant.dev.debugging.session import DebugSession
-from sextant.dev.errors import Cause, DevError, ending_with
 from sextant.dev.filesync._late_files import sync_late_files
 from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError, one_sentence

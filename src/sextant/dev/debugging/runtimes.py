@@ -6,8 +6,8 @@ import re
 from collections.abc import Container
 from pathlib import Path
 
-from sextant.dev._builds.building import Artifact
-from sextant.dev._manifests import workloads
+from sextant._project.builds.building import Artifact
+from sextant._project.manifests import workloads
 from sextant.foundation.jsonio import JSONObject
 
 HOME = "/.sextant-debug"

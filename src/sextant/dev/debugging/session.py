@@ -6,6 +6,12 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Self
 
+from sextant._project.builds.building import Artifact
+from sextant._project.builds.release import Release
+from sextant._project.deploying.logs import list_pods, running_containers
+from sextant._project.deploying.target import Target
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
 from sextant.api.pod_ports import DEBUG_PORT_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
@@ -14,14 +20,8 @@ from sextant.client.port_forward import open_port, relay
 from sextant.client.resources import CONFIGMAPS, SECRETS
 from sextant.client.rest import RestClient
 from sextant.cluster.settings import LOOPBACK
-from sextant.dev._builds.building import Artifact
-from sextant.dev._builds.release import Release
-from sextant.dev._deploying.logs import list_pods, running_containers
-from sextant.dev._deploying.target import Target
-from sextant.dev._manifests import workloads
 from sextant.dev.debugging.images import debugger_image
 from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
-from sextant.dev.errors import DevError
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache

@@ -1,10 +1,10 @@
 """Finds out whether build code could push past the node's limit, to a Sextant registry that has no login."""
 
+from sextant._project.errors import DevError
+from sextant._project.trust.review import Concern, mappings_in
 from sextant.api.hostports import REGISTRY_ANNOTATION
 from sextant.client.resources import NAMESPACES
-from sextant.dev._trust.review import Concern, mappings_in
 from sextant.dev.delivery.manifests import Flow, manifest
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress

@@ -11,10 +11,10 @@ from typing import Literal
 
 import msgspec
 
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._trust.approval import Approver, Trust
-from sextant.dev._trust.review import Concern
-from sextant.dev.errors import DevError
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.trust.approval import Approver, Trust
+from sextant._project.trust.review import Concern
 from sextant.foundation._secrets import URL_LOGIN
 from sextant.images.building.steps import Progress
 

@@ -1,11 +1,11 @@
 """Starts a run of a pipeline that ``init`` has installed, as a push would."""
 
+from sextant._project.errors import DevError
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
 from sextant.addons.pipelines.model.runs import by_name
 from sextant.addons.pipelines.triggers.kinds import TEMPLATES
 from sextant.addons.pipelines.triggers.templates import render
 from sextant.client.rest import RestClient
-from sextant.dev.errors import DevError
 
 
 async def start_run(client: RestClient, namespace: str, name: str, revision: str) -> str:

@@ -3,12 +3,12 @@
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from sextant._project.errors import DevError
+from sextant._project.trust.review import mappings_in
 from sextant.client.lookup import find
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS
 from sextant.client.rest import RestClient
-from sextant.dev._trust.review import mappings_in
 from sextant.dev.delivery.manifests import Flow, manifest
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
 from sextant.wire.http.proxies import is_loopback

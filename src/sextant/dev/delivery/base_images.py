@@ -1,6 +1,6 @@
 """Copies a Dockerfile's base images into the pipeline's registry, as steps see neither the node nor its mirrors."""
 
-from sextant.dev.errors import DevError
+from sextant._project.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.errors import CodedError
 from sextant.images.local import LocalImage, pull_image

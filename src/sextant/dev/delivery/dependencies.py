@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 from packaging.utils import canonicalize_name
 
-from sextant.dev._projects.boundary import UNBOUNDED
-from sextant.dev._projects.named_paths import check_requirements
-from sextant.dev._projects.python_metadata import text_of
-from sextant.dev._projects.python_project import PythonProject
-from sextant.dev._trust.sandbox import BuildSandbox
-from sextant.dev.errors import DevError
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import UNBOUNDED
+from sextant._project.sources.named_paths import check_requirements
+from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_project import PythonProject
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation._temporary import work_directory
 from sextant.images.building.python import pip_command
 from sextant.images.building.recipe import read_toml

@@ -4,13 +4,13 @@ import posixpath
 import re
 from pathlib import PurePosixPath
 
-from sextant.dev._projects.credentials import PEM_SUFFIXES, holds_credentials
-from sextant.dev._projects.languages.go import BUILD_IGNORED, MAIN_PACKAGE
-from sextant.dev._projects.python_metadata import text_of
+from sextant._project.errors import DevError
+from sextant._project.sources.credentials import PEM_SUFFIXES, holds_credentials
+from sextant._project.sources.languages.go import BUILD_IGNORED, MAIN_PACKAGE
+from sextant._project.sources.python_metadata import text_of
 from sextant.dev.delivery.listening import expect_port
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import RECIPE, Choices, Stages
-from sextant.dev.errors import DevError
 from sextant.foundation.programs import Outcome, find_program, run_program
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.host import CA_BUNDLE

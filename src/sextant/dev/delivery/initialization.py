@@ -8,14 +8,15 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.project import resource_name
+from sextant._project.trust.approval import Approver, Trust
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.client.rest import RestClient
 from sextant.cluster.images import open_build_cache
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import load_settings
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._projects.project import resource_name
-from sextant.dev._trust.approval import Approver, Trust
-from sextant.dev._trust.sandbox import BuildSandbox
 from sextant.dev.delivery._pins import pin_kept_bases, pinned_tool_image
 from sextant.dev.delivery._saved_flags import SavedFlags
 from sextant.dev.delivery._tokens import Tokens
@@ -28,7 +29,6 @@ from sextant.dev.delivery.repository import find_repository, unignore
 from sextant.dev.delivery.stages import Choices
 from sextant.dev.delivery.tools import ToolImages
 from sextant.dev.delivery.vetting import check_checkout, check_kept_image, check_kept_url
-from sextant.dev.errors import DevError
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.building.python import pip_command

@@ -8,6 +8,9 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
+from sextant._project.errors import DevError
+from sextant._project.trust.approval import Approver, Trust
+from sextant._project.trust.review import ENFORCE_LABEL, Concern, host_access, host_concerns, mappings_in
 from sextant.addons.imagepolicy import definition as image_policy
 from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.controller import PipelinesConfig
@@ -22,15 +25,12 @@ from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_conflict
 from sextant.client.rest import RestClient
-from sextant.dev._trust.approval import Approver, Trust
-from sextant.dev._trust.review import ENFORCE_LABEL, Concern, host_access, host_concerns, mappings_in
 from sextant.dev.delivery._open_registry import open_registry_concerns
 from sextant.dev.delivery._tokens import Tokens
 from sextant.dev.delivery.loopback import LoopbackGrants, limit_pushes
 from sextant.dev.delivery.manifests import BUILD_CACHE, RELEASE_KEY, Flow, claim_spec, manifest
 from sextant.dev.delivery.tools import image_kind
 from sextant.dev.delivery.vetting import concerns_of, own_documents
-from sextant.dev.errors import DevError
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from sextant.dev._projects.languages.ports import LOOPBACK, listening_addresses
+from sextant._project.sources.languages.ports import LOOPBACK, listening_addresses
 from sextant.dev.delivery.stages import Choices, Stages
 
 _READS_PORT = re.compile(r"""["']PORT["']|\$\{?PORT\b""")

@@ -5,14 +5,14 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address
 from urllib.parse import urlsplit
 
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import describe
+from sextant._project.trust.review import Concern, mappings_in
 from sextant.api import hostports
 from sextant.client.egress import read_allow_list
 from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
-from sextant.dev._manifests.workloads import describe
-from sextant.dev._trust.review import Concern, mappings_in
-from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.proxies import PROXY_VARIABLES, is_loopback
 

@@ -3,13 +3,13 @@
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from sextant.dev._builds.building import recipe_port
-from sextant.dev._projects.python_project import PythonProject
+from sextant._project.builds.building import recipe_port
+from sextant._project.errors import DevError
+from sextant._project.sources.python_project import PythonProject
 from sextant.dev.delivery import go_stages, python_stages
 from sextant.dev.delivery.listening import expect_exposed_port, expect_port
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import Choices, Stages
-from sextant.dev.errors import DevError
 from sextant.images.building.dockerfile import Dockerfile, find_dockerfile
 from sextant.images.building.recipe import has_recipe, load_recipe
 from sextant.images.errors import CodedError

@@ -8,16 +8,16 @@ import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import UNBOUNDED, OutsideProjectError
+from sextant._project.sources.languages.ports import LOOPBACK, listening_addresses
+from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_project import NO_COMMAND, PORT, PythonProject
 from sextant.addons.pipelines.model.variables import Value
-from sextant.dev._projects.boundary import UNBOUNDED, OutsideProjectError
-from sextant.dev._projects.languages.ports import LOOPBACK, listening_addresses
-from sextant.dev._projects.python_metadata import text_of
-from sextant.dev._projects.python_project import NO_COMMAND, PORT, PythonProject
 from sextant.dev.delivery.dependencies import install_dependencies
 from sextant.dev.delivery.listening import expect_port
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import Choices, Stages
-from sextant.dev.errors import DevError
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.programs import Outcome, find_program, run_program
 from sextant.images.building.recipe import read_toml

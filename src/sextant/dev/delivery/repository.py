@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant._project.errors import DevError
 from sextant.addons.pipelines.git import GitError, parse_url
-from sextant.dev.errors import DevError
 from sextant.foundation.programs import find_program, run_program
 
 _NO_HOOK = ("-c", "core.fsmonitor=")

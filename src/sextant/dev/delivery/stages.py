@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, field
 
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.variables import Value
-from sextant.dev._trust.sandbox import BuildSandbox
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
 

@@ -11,8 +11,8 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant._project.errors import DevError
 from sextant.addons.pipelines.catalogue import catalogue_text
-from sextant.dev.errors import DevError
 from sextant.foundation.fingerprints import code_fingerprint
 from sextant.foundation.programs import find_program, output_of
 from sextant.images.building.builder import build_image, extend_image

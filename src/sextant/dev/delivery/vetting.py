@@ -6,19 +6,19 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from sextant._project.builds.building import BUILD_INPUTS
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import describe
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.python_metadata import text_of
+from sextant._project.trust.review import Concern, host_access, host_concerns, mappings_in, rights_of
 from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS
 from sextant.client._apply.manifests import parse_manifests
 from sextant.client.resources import CLUSTERROLEBINDINGS, ROLEBINDINGS, ROLES, SERVICEACCOUNTS
-from sextant.dev._builds.building import BUILD_INPUTS
-from sextant.dev._manifests.workloads import describe
-from sextant.dev._projects.boundary import Boundary
-from sextant.dev._projects.python_metadata import text_of
-from sextant.dev._trust.review import Concern, host_access, host_concerns, mappings_in, rights_of
 from sextant.dev.delivery.manifests import ACCOUNTS, APPLICATION, BUILD_CACHE, MOUNTS_TOKEN, PIPELINE, TRIGGERS, Flow
 from sextant.dev.delivery.repository import Repository, fetch_url
 from sextant.dev.delivery.stages import RECIPE
-from sextant.dev.errors import DevError
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress

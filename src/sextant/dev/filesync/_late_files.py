@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Collection
 from pathlib import Path
 
+from sextant._project.builds.release import Release
+from sextant._project.deploying.logs import list_pods
+from sextant._project.sync.planning import plan_files
 from sextant.client.rest import RestClient
-from sextant.dev._builds.release import Release
-from sextant.dev._deploying.logs import list_pods
-from sextant.dev.filesync.planning import plan_files
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import UnreachableError
 from sextant.images.building.steps import Progress

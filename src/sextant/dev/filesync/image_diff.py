@@ -4,8 +4,8 @@ import posixpath
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sextant.dev._copy_back import names
-from sextant.dev.filesync.planning import MAX_FILES, SyncedFile, SyncPlan
+from sextant._project.copy_back import names
+from sextant._project.sync.planning import MAX_FILES, SyncedFile, SyncPlan
 from sextant.images.local import LocalImage, open_layer
 from sextant.images.oci.manifest import Descriptor
 from sextant.images.oci.platform import host_platform

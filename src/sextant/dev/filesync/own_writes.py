@@ -5,10 +5,10 @@ import hashlib
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from sextant.dev._projects.boundary import Boundary, OutsideProjectError
-from sextant.dev._projects.project import Source
-from sextant.dev._projects.watching import Snapshot, changed_files
-from sextant.dev.filesync.planning import MAX_BYTES
+from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant._project.sources.project import Source
+from sextant._project.sources.watching import Snapshot, changed_files
+from sextant._project.sync.planning import MAX_BYTES
 from sextant.images.building.run_inputs import is_dependency_file
 
 

@@ -3,13 +3,13 @@
 import asyncio
 from collections import Counter
 
+from sextant._project.builds.release import Release
+from sextant._project.deploying.logs import running_containers
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import SYNC_ANNOTATION
+from sextant._project.sync.planning import SyncPlan
+from sextant._project.sync.supervisor import STATE
 from sextant.client.rest import RestClient
-from sextant.dev._builds.release import Release
-from sextant.dev._deploying.logs import running_containers
-from sextant.dev._manifests.workloads import SYNC_ANNOTATION
-from sextant.dev.errors import DevError
-from sextant.dev.filesync.planning import SyncPlan
-from sextant.dev.filesync.supervisor import STATE
 from sextant.dev.filesync.transfer import Container, Outcome, SyncError, UnreachableError
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal, without_sequences

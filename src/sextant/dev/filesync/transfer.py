@@ -8,16 +8,16 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from pathlib import PurePosixPath
 
+from sextant._project.builds.building import Artifact
+from sextant._project.errors import DevError
+from sextant._project.sources.languages.template import APP, APP_LINK
+from sextant._project.sources.project import BuildKind
+from sextant._project.sync.planning import SyncPlan
+from sextant._project.sync.supervisor import SUPERVISOR
 from sextant.client._remotecommand import PROTOCOLS, communicate, input_of
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
-from sextant.dev._builds.building import Artifact
-from sextant.dev._projects.languages.template import APP, APP_LINK
-from sextant.dev._projects.project import BuildKind
-from sextant.dev.errors import DevError
-from sextant.dev.filesync.planning import SyncPlan
 from sextant.dev.filesync.reloading import Reloading, detect_reloading
-from sextant.dev.filesync.supervisor import SUPERVISOR
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError

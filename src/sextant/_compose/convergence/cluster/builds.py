@@ -9,12 +9,12 @@ from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.definition import Definition
 from sextant._compose.workloads.reading import service_options
 from sextant._compose.workloads.session import Session
+from sextant._project.builds.release import Release, read_project
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.deploying.target import Target
 from sextant.api._projects import resource_name
 from sextant.client.kubeconfig import load
 from sextant.cluster.images import open_build_cache
-from sextant.dev._builds.release import Release, read_project
-from sextant.dev._builds.updates import UpdateRecorder
-from sextant.dev._deploying.target import Target
 from sextant.images.remote.access import user_access
 
 _BUILD_KEYS = ("build", "image", "platform", "pull_policy")
@@ -29,7 +29,7 @@ async def build_images(session: Session, services: Sequence[str], *, is_forced: 
     cache = open_build_cache(session.layout, user_access(), session.output.build_progress)
     with contextlib.ExitStack() as reservation:
         if session.record and not session.record.instead_of:  # other projects of its namespace may want its names
-            from sextant.dev._pipeline.placement import running
+            from sextant._project.pipeline.placement import running
 
             reservation.enter_context(running(options, cache))
         release = Release(await read_project(options, target.namespace), {}, {})

@@ -8,13 +8,13 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.moves import FormerService, read_former_services, write_former_services
 from sextant._compose.workloads.removal import Remover
 from sextant._compose.workloads.session import Session
+from sextant._project.workloads import volumes
 from sextant.api._projects import DISPOSABLE_ANNOTATION, EXTERNAL_ANNOTATION, FIELD_MANAGER, PROJECT_LABEL
 from sextant.api.docker_annotations import annotation
 from sextant.apimachinery import meta
 from sextant.client._rebinding import rebind
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from sextant.dev.compose import volumes
 from sextant.foundation.jsonio import JSONObject
 
 

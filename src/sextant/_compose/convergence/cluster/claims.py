@@ -9,6 +9,7 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.workloads.anonymous import leave_dangling
 from sextant._compose.workloads.removal import Remover, anonymous_claims
 from sextant._compose.workloads.session import Session
+from sextant._project.deploying.shared_claims import client_volume, list_claims, original_of
 from sextant.api._containers import CONTAINER_LABEL
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION
 from sextant.api.docker_annotations import TWIN_OF, annotation
@@ -18,7 +19,6 @@ from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.client.rest import Selection
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.dev._deploying.shared_claims import client_volume, list_claims, original_of
 
 
 @in_session
@@ -32,7 +32,7 @@ async def has_claim(session: Session, name: str, *, is_external: bool, is_requir
             return False
     if not is_external:
         return claim is not None
-    from sextant.dev._pipeline.external_claims import find_external, missing_external
+    from sextant._project.pipeline.external_claims import find_external, missing_external
 
     node = (load_settings(session.layout) or ClusterSettings()).effective_node_name
     exists = await find_external(session.client, name, namespace, node)

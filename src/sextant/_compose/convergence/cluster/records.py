@@ -4,8 +4,8 @@ from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Place
 from sextant._compose.identity import new_name
 from sextant._compose.workloads.session import Session
+from sextant._project.records import Record, list_records, path_text
 from sextant.api._projects import resource_name
-from sextant.dev._deploying.records import Record, list_records, path_text
 from sextant.foundation._folders import is_gone
 
 

@@ -6,7 +6,7 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 from sextant._compose.engine.project import Project
 from sextant._compose.workloads.session import Session
-from sextant.dev._deploying.records import Record, read_record
+from sextant._project.records import Record, read_record
 
 Params = ParamSpec("Params")
 Result = TypeVar("Result")

@@ -2,6 +2,7 @@
 
 from sextant._compose.workloads.removal import anonymous_claims
 from sextant._compose.workloads.session import Session
+from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import PROJECT_LABEL
 from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of
 from sextant.apimachinery import meta
@@ -9,7 +10,6 @@ from sextant.apimachinery.node_affinity import volume_fits_node
 from sextant.client.lookup import find
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.dev.compose.volumes import object_name
 from sextant.foundation.jsonio import JSONObject
 
 _LOCAL_PROVISIONER = "sextant.dev/local"

@@ -133,9 +133,9 @@ async def _built(
 
     cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
     if python_sources:
-        from sextant.dev._builds.building import BuildOptions, build_artifact
-        from sextant.dev._projects.project import BuildKind, Source
-        from sextant.dev._projects.python_project import PythonProject
+        from sextant._project.builds.building import BuildOptions, build_artifact
+        from sextant._project.sources.project import BuildKind, Source
+        from sextant._project.sources.python_project import PythonProject
 
         if file or build_args or substitutes or target or base or not PythonProject.is_at(recipe):
             raise click.UsageError(

@@ -1,0 +1,166 @@
+"""Finds the containers that run a copy of a source folder, also those that release 0.2.0 has deployed.
+
+Such an earlier container has the supervisor, but no mark that names its folder and no list of its image's versions, and
+its files end with its process. The project's folder and a second container of its image supply what is missing.
+"""
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path, PurePosixPath
+
+from sextant._project.copy_back.accounting import has_image_digest
+from sextant._project.copy_back.container import ContainerFiles
+from sextant._project.copy_back.pods import execute, image_reader_of
+from sextant._project.copy_back.sources import Sources
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import SYNC_ANNOTATION
+from sextant._project.records import read_record, run_lock
+from sextant._project.sources.languages import generate_dockerfile
+from sextant._project.sources.languages.template import APP, APP_LINK
+from sextant._project.sources.project import BuildKind, Source, find_sources
+from sextant.api._projects import HOME_LABEL, PROJECT_LABEL, SOURCES_ANNOTATION, ProjectService, State
+from sextant.api.docker_annotations import FILES_LINGER, KEEP_FILES, annotation, listed_names
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import suppress_status
+from sextant.client._projects import list_services
+from sextant.client.resources import PODS
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.jsonio import JSONObject
+
+
+@dataclass(frozen=True, slots=True)
+class Writer:
+    """A container that runs, or has run, a copy of a source folder."""
+
+    name: str
+    """That of its service, or of its pod if that has ended."""
+    pod: JSONObject
+    container: JSONObject
+    is_running: bool = False
+    service: ProjectService | None = None
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return meta.uid(self.pod), self.container["name"]
+
+    @property
+    def token(self) -> str:
+        return annotation(self.pod, SYNC_ANNOTATION + self.container["name"])
+
+    @property
+    def source(self) -> str:
+        return self.token.partition(" ")[0]
+
+    @property
+    def mark(self) -> str:
+        """Its ``Sources`` as JSON, or ""."""
+        return annotation(self.pod, SOURCES_ANNOTATION + self.container["name"])
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether its files go to the folder: it is marked, or is supervised and too old to be marked."""
+        return bool(self.mark or (self.token and not self.keeps_files))
+
+    @property
+    def keeps_files(self) -> bool:
+        """Whether its files can be read after it has stopped."""
+        return self.container["name"] in listed_names(self.pod, KEEP_FILES)
+
+    @property
+    def leaves_files(self) -> bool:
+        """Whether its files can be read after its pod is deleted."""
+        return self.keeps_files and bool(annotation(self.pod, FILES_LINGER))
+
+    @property
+    def is_read_only(self) -> bool:
+        return bool((self.container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
+
+    @property
+    def created(self) -> str:
+        """When its pod was created, as a timestamp that sorts by time."""
+        return str(self.pod["metadata"].get("creationTimestamp", ""))
+
+    def has_role_of(self, other: "Writer") -> bool:
+        """Whether both are versions of one container."""
+        return (self.source, self.container["name"]) == (other.source, other.container["name"])
+
+    def mounts(self) -> list[PurePosixPath]:
+        paths = [PurePosixPath("/", mount["mountPath"]) for mount in self.container.get("volumeMounts") or ()]
+        return paths + [APP / path.relative_to(APP_LINK) for path in paths if path.is_relative_to(APP_LINK)]
+
+    def files(self, client: RestClient, path: str = "/") -> ContainerFiles:
+        return ContainerFiles(partial(execute, client, self.pod, self.container["name"]), path)
+
+
+async def services_everywhere(client: RestClient, project: str, home: str) -> list[ProjectService]:
+    """Return the services of the project in the namespace ``home``, also those that its manifests put elsewhere."""
+    return await list_services(client, project, home) + await services_elsewhere(client, project, home)
+
+
+async def services_elsewhere(client: RestClient, project: str, home: str) -> list[ProjectService]:
+    services = []
+    with suppress_status(HTTPStatus.FORBIDDEN):  # deploying takes no rights to other namespaces
+        pods = await client.list(PODS, "", selection=Selection(labels=f"{PROJECT_LABEL}={project}"))
+        for namespace in sorted(set(map(meta.namespace, pods["items"] or ())) - {home}):
+            others = await list_services(client, project, namespace)
+            services += [one for one in others if meta.labels(one.workload).get(HOME_LABEL) == home]
+    return services
+
+
+def writers_of(service: ProjectService) -> Iterator[Writer]:
+    """Yield the containers that have started and whose files go to the folder."""
+    for pod in (replica.pod for replica in service.replicas if replica.state is not State.REMOVING):
+        status = pod.get("status") or {}
+        runs = {one["name"]: one for one in status.get("containerStatuses") or () if one.get("containerID")}
+        for container in pod["spec"]["containers"] if status.get("phase") != "Failed" else ():
+            if run := runs.get(container["name"]):
+                writer = Writer(service.name, pod, container, "running" in run["state"], service)
+                if writer.is_copied:
+                    yield writer
+
+
+def ended_writers_of(pod: JSONObject) -> list[Writer]:
+    writers = (Writer(meta.name(pod), pod, container) for container in pod["spec"]["containers"])
+    return [writer for writer in writers if writer.mark and writer.keeps_files and not writer.is_read_only]
+
+
+async def deployed_folder(client: RestClient, project: str, namespace: str, build_cache: Path | None) -> Path | None:
+    """Return a project's folder. A cluster could name any, so a file of this machine must confirm it."""
+    record = await read_record(client, project, namespace)
+    if not (record and build_cache and os.access(record.folder, os.F_OK)):
+        return None
+    is_deployed = os.access(run_lock(build_cache, record.name, record.folder), os.W_OK)
+    return Path(record.folder) if is_deployed else None
+
+
+def copied_folders(folder: Path, project: str) -> dict[str, str]:
+    """Return the relative folder of each source whose image runs a copy of it, by the source's name."""
+    sources = filter(_runs_as_copy, find_sources(folder, project))
+    return {source.name: str(source.directory.relative_to(folder)) for source in sources}
+
+
+def _runs_as_copy(source: Source) -> bool:
+    if source.kind is not BuildKind.GENERATED:
+        return source.kind is BuildKind.PYTHON
+    try:
+        generated = generate_dockerfile(source.directory, source.target)
+    except DevError:  # an edit has broken it since, and its container may still have data
+        return True
+    return bool(generated and generated.rebuilt_for)
+
+
+async def adopt(client: RestClient, writer: Writer, folder: str) -> Sources:
+    """Give a running container without a mark the versions of its image. Return the mark that it would have now."""
+    path = await writer.files(client, APP_LINK).real_path()
+    files = writer.files(client, path)
+    (settled,) = await files.versions("settled")
+    if not settled:
+        async with image_reader_of(client, writer.pod, writer.container) as reader:
+            image = Writer(writer.name, reader, writer.container).files(client, path)
+            listing = await image.listing(with_dependencies=False)
+            digests = await image.digests([name for name in listing.files if has_image_digest(name, listing)])
+        await files.record("settled", digests)
+    return Sources(path, folder)

@@ -1,0 +1,51 @@
+"""Labels a project's namespace with its Compose networks, by which cluster DNS and NetworkPolicies admit it."""
+
+import logging
+from collections.abc import Mapping
+from http import HTTPStatus
+
+from sextant._project.records import list_records
+from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError, suppress_status
+from sextant.client.lookup import ensure
+from sextant.client.resources import NAMESPACES, SERVICES
+from sextant.client.rest import RestClient
+
+logger = logging.getLogger("sextant.dev")
+
+
+async def join_networks(client: RestClient, namespace: str, labels: Mapping[str, str]) -> None:
+    """Label the namespace. A network that one of its projects shares stays shared."""
+    if not labels:
+        return
+    try:
+        await ensure(client, NAMESPACES, {"metadata": {"name": namespace}})
+        present = await _networks_of(client, namespace)
+        if new := {key: value for key, value in labels.items() if present.get(key) not in (value, SHARED_NETWORK)}:
+            await client.patch(NAMESPACES, namespace, {"metadata": {"labels": new}})
+    except StatusError as error:
+        if error.reason != "Forbidden":
+            raise
+        logger.warning("the networks in %s do not reach other namespaces: %s", namespace, error)
+
+
+async def leave_other_networks(client: RestClient, project: str, namespace: str, labels: Mapping[str, str]) -> None:
+    """Take a namespace off the networks that neither ``labels`` nor one of its Services names.
+
+    One with further projects stays on them, as those may have joined and not yet have their Services.
+    """
+    unused: set[tuple[str, str]] = set()
+    with suppress_status(HTTPStatus.FORBIDDEN):  # then it has joined none
+        unused = (await _networks_of(client, namespace)).items() - labels.items()
+    if not unused or any(one.namespace == namespace and one.name != project for one in await list_records(client)):
+        return
+    for service in (await client.list(SERVICES, namespace))["items"] or ():
+        unused.difference_update(meta.labels(service).items())
+    if changes := {key: labels.get(key) for key, _ in unused}:
+        await client.patch(NAMESPACES, namespace, {"metadata": {"labels": changes}})
+
+
+async def _networks_of(client: RestClient, namespace: str) -> dict[str, str]:
+    labels = meta.labels(await client.get(NAMESPACES, namespace))
+    return {key: value for key, value in labels.items() if key.startswith(NETWORK_LABEL)}

@@ -1,0 +1,114 @@
+"""Whether the local cluster's nodes honour the annotations that objects have. Those of older releases do not."""
+
+import stat
+from collections.abc import Sequence
+from http import HTTPStatus
+
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import describe
+from sextant.api import docker_annotations as docker
+from sextant.api._workloads.rollout import condition
+from sextant.api._workloads.templates import pod_template
+from sextant.apimachinery.status import suppress_status
+from sextant.client.resources import NODES
+from sextant.client.rest import RestClient
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
+
+_ESSENTIAL = (docker.SHARED_FOLDERS, docker.FILL_VOLUMES, docker.USER)
+"""Without these a bind mount lacks its limits, a volume its files, and a container its user."""
+_OTHERS = (docker.STAYS_COMPLETED, docker.STOP_SIGNAL, docker.ALL_PORTS, docker.DNS_ALIASES)
+_LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_UDP, docker.KEEP_FILES)
+"""Those of ``LIFECYCLE_FEATURE`` whose loss is worth a warning."""
+_OWNERS = (docker.FILE_OWNERS,)
+
+
+async def check_node_support(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
+    """Return warnings if a node would ignore annotations of ``objects``, or not separate their networks.
+
+    Raises:
+        DevError: it would ignore an essential one.
+
+    """
+    return [*await _check_nodes(client, objects, layout), *_check_separation(objects)]
+
+
+def _check_separation(objects: Sequence[JSONObject]) -> list[str]:
+    """Warn if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
+    if not any(docker.annotation(obj, docker.BEST_EFFORT) for obj in objects) or is_loaded(BRIDGE_NETFILTER):
+        return []
+    loss = "every container of the cluster, also of another network or project, reaches all ports of these services"
+    remedy = f"'{to_type('doctor', '--fix')}' loads it"
+    return [f"networks are not separated: {loss}. The kernel module {BRIDGE_NETFILTER} is missing; {remedy}"]
+
+
+async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
+    warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
+    with suppress_status(HTTPStatus.FORBIDDEN):  # without the annotations above, deploying takes no rights to nodes
+        private = [obj for obj in objects if _has_private_files(obj)]
+        await _check(client, private, layout, docker.OWNERS_FEATURE, _OWNERS, essential=_OWNERS)
+        warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
+        warnings = warnings or await _check(client, objects, layout, docker.OWNERS_FEATURE, _OWNERS)
+        return warnings or await _check_runtimes(client, objects)
+    return ["you may not list the nodes, so it is not checked that they keep the files of a container that restarts"]
+
+
+def _has_private_files(obj: JSONObject) -> bool:
+    """Whether ``FILE_OWNERS`` names a volume whose mode would shut its owner out, if the files stayed root's."""
+    template = pod_template(obj) or obj
+    if not (owned := {entry.partition("=")[0] for entry in docker.listed_names(template, docker.FILE_OWNERS)}):
+        return False
+    volumes = (volume for volume in template.get("spec", {}).get("volumes") or () if volume["name"] in owned)
+    sources = (volume.get(kind) or {} for volume in volumes for kind in ("secret", "configMap", "projected"))
+    return any(not source.get("defaultMode", stat.S_IROTH) & stat.S_IROTH for source in sources)
+
+
+async def nodes_lend_ports(client: RestClient) -> bool:
+    """Whether the nodes are known to lend the registry's port, which came with ``LIFECYCLE_FEATURE``."""
+    with suppress_status(HTTPStatus.FORBIDDEN):
+        nodes = (await client.list(NODES))["items"] or ()
+        return not any(_is_outdated(node, docker.LIFECYCLE_FEATURE) for node in nodes)
+    return False
+
+
+async def _check_runtimes(client: RestClient, objects: Sequence[JSONObject]) -> list[str]:
+    if not any(docker.annotation(pod_template(obj) or obj, docker.KEEP_FILES) for obj in objects):
+        return []
+    runtimes = {
+        node["metadata"]["name"]: ((node.get("status") or {}).get("nodeInfo") or {}).get("containerRuntimeVersion")
+        for node in (await client.list(NODES))["items"]
+    }
+    return [
+        f"the node {name} runs {runtime}: there, a container that restarts loses what it wrote outside volumes"
+        for name, runtime in runtimes.items()
+        if runtime and not runtime.startswith("sextant")
+    ]
+
+
+async def _check(
+    client: RestClient,
+    objects: Sequence[JSONObject],
+    layout: Layout,
+    feature: str,
+    keys: Sequence[str],
+    essential: Sequence[str] = _ESSENTIAL,
+) -> list[str]:
+    users = {key: describe(obj) for obj in objects for key in keys if docker.annotation(pod_template(obj) or obj, key)}
+    nodes = (await client.list(NODES))["items"] if users else []
+    if not (outdated := [node["metadata"]["name"] for node in nodes if _is_outdated(node, feature)]):
+        return []
+    cause = f"the node {', '.join(outdated)} runs an older Sextant, and ignores"
+    down, up = to_type("down", layout=layout), to_type("up", "--detach", layout=layout)
+    remedy = f"restart it with this version, by '{down}' and '{up}' on its machine"
+    if key := next((key for key in essential if key in users), None):
+        raise DevError(f"nothing is deployed, as {cause} {key}, which {users[key]} needs: {remedy}")
+    return [f"{cause} {', '.join(users)}: {remedy}"]
+
+
+def _is_outdated(node: JSONObject, feature: str) -> bool:
+    status = node.get("status") or {}
+    is_sextant = "+sextant." in (status.get("nodeInfo") or {}).get("kubeletVersion", "")
+    is_ready = condition(node, "Ready", "True") is not None
+    return is_sextant and is_ready and feature not in (status.get("declaredFeatures") or ())

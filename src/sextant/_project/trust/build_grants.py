@@ -1,0 +1,69 @@
+"""What build code gets only with the user's approval: the logins of package mirrors, and the use of SSH keys."""
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.trust.sandbox import BuildSandbox
+from sextant.images.building.dockerfile_builders import find_builder
+from sextant.images.building.tool_settings import tool_settings
+
+_TOOLS = {"npmrc": "npm", "netrc": "Go", "settings.xml": "Maven"}
+"""By the file that has their logins."""
+
+
+async def may_use_logins(dockerfile: str, sandbox: BuildSandbox | None) -> bool:
+    """Whether a generated Dockerfile gets the logins of this machine's mirrors. If there are none, nobody is asked."""
+    if sandbox is None or sandbox.is_required:
+        return sandbox is None
+    private, public = (tool_settings(dockerfile, os.environ, with_logins=one).files for one in (True, False))
+    tools = [tool for file, tool in _TOOLS.items() if private.get(file) != public.get(file)]
+    if not tools or await find_builder() != "buildah":  # the others get no settings
+        return False
+    return await sandbox.approver.permits(f"read the logins of your {' and '.join(tools)} registries")
+
+
+async def granted_ssh(
+    wanted: Mapping[str, str], given: Mapping[str, str], sandbox: BuildSandbox | None
+) -> dict[str, str]:
+    """Return the SSH sources that the user has ``given``, and those ``wanted`` by the project that are approved."""
+    granted = dict(given)
+    for name, paths in wanted.items():
+        what = "your SSH agent" if paths == os.environ.get("SSH_AUTH_SOCK") else f"the SSH keys of {paths!r}"
+        if name not in given and (sandbox is None or await sandbox.approver.permits(f"log in with {what}")):
+            granted[name] = paths
+    return granted
+
+
+def with_copied_keys(sources: Mapping[str, str], boundary: Boundary, work: Path) -> dict[str, str]:
+    """Replace the keys that lie in the project with copies in ``work``, as a builder would follow a link to others."""
+
+    def private(path: str) -> str:
+        if path == os.environ.get("SSH_AUTH_SOCK") or not Path(path).is_relative_to(boundary.root):
+            return path
+        copy = work / Path(path).relative_to(boundary.root)
+        boundary.copy(Path(path), copy)
+        return str(copy)
+
+    return {name: ",".join(map(private, paths.split(","))) for name, paths in sources.items()}
+
+
+def parse_ssh(entries: Iterable[str]) -> dict[str, str]:
+    """Return the paths of each ``ID[=PATH,...]`` by its id. The default is the agent of this shell.
+
+    Raises:
+        DevError: there is no agent, or a path does not exist.
+
+    """
+    sources = {}
+    for name, _, listed in (entry.partition("=") for entry in entries):
+        paths = [os.path.realpath(path) for path in listed.split(",") if path] or [os.environ.get("SSH_AUTH_SOCK", "")]
+        for path in paths:
+            if not path:
+                raise DevError(f"the SSH source {name} needs an agent, and SSH_AUTH_SOCK is not set")
+            if not os.access(path, os.R_OK):
+                raise DevError(f"the SSH source {name} needs {path}, which is missing or unreadable")
+        sources[name or "default"] = ",".join(paths)
+    return sources

@@ -1,0 +1,152 @@
+"""Runs the build code of a project and its dependencies without the user's home, kubeconfig or the cluster's keys."""
+
+import asyncio
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import BinaryIO
+
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.watching import take_snapshot
+from sextant._project.trust.approval import Approver, Trust
+from sextant.client.kubeconfig import default_paths
+from sextant.cluster.confinement.launcher import PASSED_VARIABLES, launch_command
+from sextant.cluster.confinement.profile import grants_around, installed_paths
+from sextant.cluster.confinement.sandbox import Grant
+from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._temporary import work_directory
+from sextant.images.building._context_copy import copy_visible
+from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.building.steps import Launcher, Progress
+
+_PATH_SETTINGS = re.compile(r"PIP_(?!CACHE_DIR|LOG|SRC|TARGET)\w+|\w+_CA_?(BUNDLE|INFO)")
+_PATH_OPTIONS = re.compile(
+    r"^(?:(?:client[-_])?cert|find[-_]links|constraint|[\w-]*index[-_]url)\b.*(?:\n[ \t].*)*", re.MULTILINE
+)
+_ABSOLUTE_PATH = re.compile(r"(?:^|[\s=]|file://)(/\S+)")
+_SYSTEM_SETTINGS = ("/etc/pip.conf", "/etc/xdg/pip/pip.conf", "/etc/gitconfig", "/etc/ld.so.conf", "/etc/ld.so.conf.d")
+
+
+class BuildSandbox(Launcher):
+    """Runs tools in a sandbox that shows installed software, pip's settings and, read-only, a project's ``boundary``.
+
+    It shares this machine's network. Where the kernel permits no sandbox, tools run without one only if ``trust`` or
+    the user approves, and never if ``is_required``. ``pip_cache`` must not be shared with another project.
+    """
+
+    def __init__(
+        self,
+        boundary: Boundary,
+        data_directory: Path,
+        progress: Progress,
+        *,
+        is_required: bool = False,
+        pip_cache: Path | None = None,
+        trust: Trust | None = None,
+    ) -> None:
+        self.approver = Approver(trust or Trust(), boundary.root, "build", data_directory, progress)
+        self._may_run_unconfined = False
+        self.boundary = boundary
+        self._hidden = [path.resolve() for path in (data_directory, *default_paths())]
+        self._progress, self.is_required, self._pip_cache = progress, is_required, pip_cache
+
+    async def seek_approval(self) -> None:
+        if self.is_required or self._may_run_unconfined or not await asyncio.to_thread(lambda: self._obstacle):
+            return
+        self._may_run_unconfined = await self.approver.permits("run with all your rights, for lack of a sandbox")
+        if self._may_run_unconfined:
+            self._progress(f"warning: the packages' build code runs unconfined, with all your rights: {self._obstacle}")
+
+    def command(self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = ()) -> list[str]:
+        work, env = writable[0], {"TMPDIR": str(writable[0])}
+        if self._pip_cache:
+            self._pip_cache.mkdir(mode=0o700, parents=True, exist_ok=True)
+            writable, env["PIP_CACHE_DIR"] = (*writable, self._pip_cache), str(self._pip_cache)
+        if self._obstacle:
+            if not self._may_run_unconfined:
+                remedy = "add a Dockerfile, or " + ("drop --strict" if self.is_required else "allow that with --yes")
+                raise DevError(f"the packages' build code cannot be confined: {self._obstacle}: {remedy}")
+            return launch_command(argv, None, env, work)
+        grants = self._software | {
+            Grant(form, is_writable=True) for path in writable for form in (path, path.resolve())
+        }
+        readable = _without(map(Grant, (self.boundary.root, *self.boundary.allowed)), self._hidden)
+        folders = {path.resolve() for path in built if path.is_dir()}
+        for folder in (folder for folder in folders if folders.isdisjoint(folder.parents)):
+            readable = {grant for grant in readable if not grant.path.is_relative_to(folder)}
+            grants = self._with_copy(folder, grants, work)
+        return launch_command(argv, {grant.path: grant for grant in (*readable, *sorted(grants))}.values(), env, work)
+
+    def check_output(self, directory: Path, work: Path) -> None:
+        own = Boundary.of(work)
+        for path in (directory, *(directory.rglob("*") if own.contains(directory) else ())):
+            if path.is_symlink() and not own.contains(path):
+                raise DevError(f"the build code of a package has left a link to {path.readlink()}, outside its sandbox")
+
+    def check_library(self, library: Path, work: Path) -> None:
+        self._visible(work).check(library, "the shared library")
+
+    def open_source(self, file: Path) -> BinaryIO:
+        return self.boundary.open(file)
+
+    def open_library(self, library: Path, work: Path) -> BinaryIO:
+        return self._visible(work).open(library)
+
+    def _visible(self, work: Path) -> Boundary:
+        return self.boundary.allowing(work, *(grant.path for grant in self._software))
+
+    @cached_property
+    def _software(self) -> set[Grant]:
+        installed = installed_paths() - ({Path.cwd()} - {Path(sys.prefix)})  # `python -m` puts it on the import path
+        grants = _without(map(Grant, installed), [Path.home().resolve()]) | set(map(Grant, _pip_inputs()))
+        return _without({*grants, *(Grant(grant.path.resolve()) for grant in grants)}, self._hidden)
+
+    @cached_property
+    def _obstacle(self) -> str:
+        """Why there can be no sandbox, or ""."""
+        with work_directory() as scratch:
+            probe = launch_command([sys.executable, "-I", "-S", "-c", ""], self._software, {}, Path(scratch))
+            done = run_blocking(*probe, cwd="/")
+        if not done.returncode:
+            return ""
+        cause = done.stderr.strip().rpartition("\n")[2]
+        return f"a sandbox needs Linux 5.12 and the right to make mount or user namespaces ({cause})"
+
+    def _with_copy(self, folder: Path, grants: set[Grant], work: Path) -> set[Grant]:
+        """Return ``grants`` with a writable copy in place of ``folder``: build backends write beside the sources."""
+        if not any(map(folder.is_relative_to, (self.boundary.root, *self.boundary.allowed))):
+            raise DevError(f"a package's folder leads to {folder}, outside the project")
+        copy = Path(tempfile.mkdtemp(dir=work, prefix="sources-"))
+        for file in take_snapshot(folder):
+            if not any(map(file.is_relative_to, self._hidden)):
+                copy_visible(file, copy / file.relative_to(folder), DockerIgnore(folder), may_be_link=True)
+        below = {
+            grant for grant in (*grants, Grant(folder / ".git", is_resolved=True)) if grant.path.is_relative_to(folder)
+        }
+        mounted = {grant for grant in below if grant.path.is_dir() and grant.path.resolve() == grant.path != folder}
+        for grant in mounted:
+            (copy / grant.path.relative_to(folder)).mkdir(parents=True, exist_ok=True)
+        return (grants - below) | mounted | {Grant(folder, is_writable=True, source=str(copy))}
+
+
+def _without(grants: Iterable[Grant], hidden: Iterable[Path]) -> set[Grant]:
+    for path in hidden:
+        grants = [part for grant in grants for part in grants_around(grant, path)]
+    return set(grants)
+
+
+def _pip_inputs() -> set[Path]:
+    """Return pip's configuration files, and the certificates and local indexes that they and its variables name."""
+    user = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config")
+    files = {user / "pip/pip.conf", Path.home() / ".pip/pip.conf", *map(Path, _SYSTEM_SETTINGS)}
+    files |= {Path(name).absolute() for name in [os.environ.get("PIP_CONFIG_FILE")] if name}
+    settings = [option for file in files for option in _PATH_OPTIONS.findall(text_of(file))]
+    names = filter(_PATH_SETTINGS.fullmatch, filter(PASSED_VARIABLES.fullmatch, os.environ))
+    text = "\n".join([*settings, *(os.environ[name] for name in names)])
+    return {path for path in (*files, *map(Path, _ABSOLUTE_PATH.findall(text))) if os.access(path, os.R_OK)}

@@ -1,0 +1,1 @@
+"""Translates the model of a Compose project into source folders and Kubernetes objects."""

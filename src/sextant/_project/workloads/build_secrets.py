@@ -1,0 +1,53 @@
+"""Reads a service's ``build.secrets`` and ``build.ssh``.
+
+What cannot be had is left out with a warning, since the Dockerfile says whether a step requires it.
+"""
+
+import os
+from pathlib import Path
+
+from sextant._project.compose_file.loading import Model
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.trust.build_grants import parse_ssh
+from sextant._project.workloads.service import Service
+from sextant.images.building._secrets import BuildSecrets
+
+_MAX_BYTES = 1 << 20
+
+
+def take_secrets(service: Service, model: Model, boundary: Boundary) -> BuildSecrets:
+    values: dict[str, bytes] = {}
+    ssh: dict[str, str] = {}
+    for entry in service.take("build.secrets", ()):
+        key = entry.pop("source")
+        name = entry.pop("target", "") or key
+        try:
+            values[name] = _read(key, model, boundary)
+        except DevError as error:
+            service.warn(f"ignoring the build secret {key}: {error}")
+        service.warn_of_unread(entry, "build.secrets.")
+    for entry in service.take("build.ssh", ()):
+        try:
+            ssh |= parse_ssh([entry])
+        except DevError as error:
+            service.warn(f"ignoring build.ssh: {error}")
+    return BuildSecrets(values, ssh)
+
+
+def _read(key: str, model: Model, boundary: Boundary) -> bytes:
+    definition = model.document["secrets"][key]
+    if variable := definition.get("environment"):
+        if variable not in model.variables:
+            raise DevError(f"the variable {variable} is not set")
+        return os.fsencode(model.variables[variable])
+    if "file" not in definition:
+        raise DevError("it is external")
+    path = Path(definition["file"])
+    try:
+        content = boundary.read(path, _MAX_BYTES + 1)
+    except OSError as error:
+        raise DevError(f"{path} cannot be read: {error.strerror}") from error
+    if len(content) > _MAX_BYTES:
+        raise DevError(f"{path} is larger than 1 MiB")
+    return content

@@ -1,0 +1,257 @@
+"""Completes translated workloads with what their images declare and what depends on the node. No I/O."""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant._project.errors import DevError
+from sextant._project.manifests import workloads
+from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
+from sextant._project.workloads import docker_view, volumes
+from sextant._project.workloads.health import add_health_probes, limit_start
+from sextant._project.workloads.isolation import INTERNAL_LABELS
+from sextant._project.workloads.service import fill_from_image
+from sextant._project.workloads.translation import Deferred, Translation
+from sextant.api import docker_annotations
+from sextant.api._workloads.templates import pod_template
+from sextant.cri.annotations import DOCKER_SOCKET
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+_ABOVE_TOKEN = ("/run", "/run/secrets", "/var/run", "/var/run/secrets")
+"""In a read-only mount at one of these, the service account's token can get no mount point."""
+_LAUNCHERS = ("sh", "bash", "python", "python3", "node", "npm", "npx", "yarn", "pnpm", "uv", "poetry", "java", "go")
+"""Programs whose name does not tell what they run."""
+
+
+@dataclass(frozen=True, slots=True)
+class LocalNode:
+    """The local cluster's node. Pods reach the machine at ``gateway``. ``name`` is empty if it is the only node."""
+
+    gateway: str
+    name: str = ""
+    is_rootless: bool = False
+    has_other_machines: bool = False
+
+
+def complete(
+    translation: Translation,
+    objects: list[JSONObject],
+    built: Mapping[str, JSONMapping],
+    pulled: Mapping[str, JSONMapping],
+    node: LocalNode | None,
+) -> list[str]:
+    """Give the translation's workloads among ``objects`` their images' volumes and health checks; return warnings.
+
+    ``built`` has the images' configs by source, and ``pulled`` by image name. New claims are appended to ``objects``.
+    """
+
+    def config_of(deferred: Deferred) -> JSONMapping | None:
+        return built.get(deferred.source) if deferred.source else pulled.get(deferred.image)
+
+    warnings = []
+    for obj in _own_workloads(translation, objects):
+        name, template = obj["metadata"]["name"], obj["spec"]["template"]
+        deferred = translation.deferred[name]
+        config = config_of(deferred)
+        if config is None and not deferred.source:
+            warnings.append(f"service {name}: any VOLUME and HEALTHCHECK of {deferred.image} are unknown and ignored")
+        config = config or {}
+        container = template["spec"]["containers"][0]
+        add_health_probes(container, deferred.healthcheck, config, is_awaited=deferred.is_health_awaited)
+        if node:
+            limit_start(template, deferred.healthcheck, config)
+            _ask_for_docker_network(template)
+            docker_view.add_image(obj, config)
+            workloads.keep_files(obj, container)
+        may_complete = docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED)
+        if runs_the_images_server(container, config) and not deferred.has_restart_policy:
+            workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)
+        elif may_complete and not deferred.has_restart_policy:
+            warnings.append(f"service {name}: it has no 'restart', but unlike in Compose it runs again if it fails")
+        for lender, read_only in [*deferred.lenders.items(), (name, False)]:
+            owner = translation.deferred[lender]
+            claims = _add_image_volumes(obj, owner, config_of(owner) or {}, is_local=bool(node), read_only=read_only)
+            objects += [claim for claim in claims if claim not in objects]
+        volumes.keep_one_writer(obj)
+        if deferred.is_internal:
+            workloads.section(template, "metadata", "labels").update(INTERNAL_LABELS)
+        if any(one["mountPath"] in _ABOVE_TOKEN and "readOnly" in one for one in container.get("volumeMounts", ())):
+            template["spec"]["automountServiceAccountToken"] = False
+        warnings += [f"service {name}: {text}" for text in _place(template, deferred, config, node)]
+    return warnings
+
+
+def restart_notes(translation: Translation, objects: Sequence[JSONObject], node: LocalNode | None) -> list[str]:
+    """Name the services that run again although they have no ``restart``, except those that ``complete`` warns of."""
+    names = [
+        obj["metadata"]["name"]
+        for obj in _own_workloads(translation, objects)
+        if obj["kind"] == "Deployment"
+        and not translation.deferred[obj["metadata"]["name"]].has_restart_policy
+        and not docker_annotations.annotation(obj["spec"]["template"], docker_annotations.STAYS_COMPLETED)
+    ]
+    if translation.is_exact or not names:
+        return []
+    remedy = '; restart: "no" prevents that' if node else ""
+    return [f"unlike in Compose, a service without 'restart' runs again when it ends ({', '.join(names)}){remedy}"]
+
+
+def _ask_for_docker_network(template: JSONObject) -> None:
+    """Ask the node for Docker's name server, and for no connections to a server that is ready."""
+    annotations = workloads.section(template, "metadata", "annotations")
+    if not template["spec"].get("hostNetwork"):
+        annotations[docker_annotations.DOCKER_RESOLVER] = "true"
+    if "tcpSocket" in template["spec"]["containers"][0].get("readinessProbe", ()):
+        annotations[docker_annotations.PROBE_UNTIL_READY] = "true"
+
+
+def keep_together(
+    translation: Translation, objects: Sequence[JSONObject], node: LocalNode, *, has_images: bool
+) -> None:
+    """Pin all of the translation's workloads to ``node`` if one needs its machine, or if it alone ``has_images``.
+
+    One that was left free could take a volume that they share to another node. Those of ``compose`` are always pinned,
+    as its ``exec`` and ``run`` talk to that node's runtime.
+    """
+    own = _own_workloads(translation, objects)
+    needs_machine = any(_needs_machine(obj["spec"]["template"], node) for obj in own)
+    if node.name and (has_images or needs_machine or translation.is_exact):
+        for obj in own:
+            workloads.pin(obj, node.name)
+
+
+def follow_claims(
+    translation: Translation, objects: Sequence[JSONObject], node: LocalNode, remote: set[str], *, has_images: bool
+) -> None:
+    """Unpin the translation's workloads that mount one of the ``remote`` claims, which are on other nodes.
+
+    Raises:
+        DevError: such a workload also needs ``node``, so its pod would stay pending.
+
+    """
+    pinned = [obj for obj in _own_workloads(translation, objects) if "nodeSelector" in obj["spec"]["template"]["spec"]]
+    mounted = {obj["metadata"]["name"]: volumes.claims_of(obj["spec"]["template"]) for obj in pinned}
+    staying = {claim for claims in mounted.values() if not claims & remote for claim in claims}
+    for obj in pinned:
+        name, template = obj["metadata"]["name"], obj["spec"]["template"]
+        if not (followed := mounted[name] & remote):
+            continue
+        if _needs_machine(template, node):
+            tie = "it uses a path, namespace or address of this machine"
+        elif has_images and translation.deferred[name].source:
+            tie = "only this machine has its image"
+        elif shared := mounted[name] & staying:
+            tie = f"it shares {min(shared)} with a service of this node"
+        else:
+            del template["spec"]["nodeSelector"]
+            continue
+        raise DevError(f"service {name} cannot run: the claim {min(followed)} is on another node, but {tie}")
+
+
+def _own_workloads(translation: Translation, objects: Sequence[JSONObject]) -> list[JSONObject]:
+    """Return the translation's workloads among ``objects``, without those whose place a manifest has taken."""
+    own = {workloads.describe(obj) for obj in translation.objects if pod_template(obj)}
+    namesakes = (obj for obj in objects if workloads.describe(obj) in own)
+    return [obj for obj in namesakes if DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {})]
+
+
+def _needs_machine(template: JSONMapping, node: LocalNode) -> bool:
+    pod = template["spec"]
+    return (
+        any(pod.get(key) for key in ("hostNetwork", "hostPID", "hostIPC"))
+        or bool(docker_annotations.annotation(template, DOCKER_SOCKET))
+        or any("hostPath" in volume for volume in pod.get("volumes", ()))
+        or any(alias["ip"] == node.gateway for alias in pod.get("hostAliases", ()))
+    )
+
+
+def runs_the_images_server(container: JSONMapping, config: JSONMapping) -> bool:
+    """Whether the image exposes a port, and the container runs the image's own program, if with other options."""
+    program, own = (
+        posixpath.basename(next(iter(words or ()), "")) for words in (container.get("args"), config.get("Cmd"))
+    )
+    is_option = any(word.startswith("-") for word in container.get("args", ())[:1])
+    is_own = is_option or program == "" or (program == own and program not in _LAUNCHERS)
+    return bool(config.get("ExposedPorts")) and "command" not in container and is_own
+
+
+def _add_image_volumes(
+    obj: JSONObject, deferred: Deferred, config: JSONMapping, *, is_local: bool, read_only: bool
+) -> list[JSONObject]:
+    """Mount a volume at each ``VOLUME`` of the image of ``deferred`` that has none, and return the claims."""
+    template, claims = obj["spec"]["template"], []
+    mounted = {mount["mountPath"] for mount in template["spec"]["containers"][0].get("volumeMounts", ())}
+    declared = {posixpath.normpath("/" + path.lstrip("/")) for path in config.get("Volumes") or ()}
+    for target in sorted(declared - mounted - {"/"}):
+        replicas = obj["spec"].get("replicas", obj["spec"].get("parallelism", 1))
+        volume = volumes.anonymous_volume(
+            deferred.volume_prefix, target, is_built=bool(deferred.source), replicas=replicas
+        )
+        if not is_local and deferred.source:
+            continue  # an empty volume would hide the files that were built
+        volumes.add_mount(template, volume, target, read_only=read_only)
+        if is_local:
+            fill_from_image(template, volume)
+        if "persistentVolumeClaim" in volume:
+            claims.append(volumes.claim(volume["name"]))
+            claims[-1]["metadata"] |= {key: value for key, value in obj["metadata"].items() if key == "namespace"}
+    return claims
+
+
+def _place(template: JSONObject, deferred: Deferred, config: JSONMapping, node: LocalNode | None) -> Iterator[str]:
+    """Adapt a pod to the node, and yield warnings."""
+    pod = template["spec"]
+    if deferred.gateway_names and node and not node.is_rootless:
+        pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": deferred.gateway_names}]
+    elif deferred.gateway_names:
+        yield f"ignoring extra_hosts {', '.join(deferred.gateway_names)}: host-gateway needs a local cluster with root"
+    if node and node.is_rootless and deferred.source and (user := _become_folder_owner(template, config)):
+        yield f"it runs as root instead of {user}: without root on this machine, only that is you in a bind mount"
+
+
+def _can_write_project(template: JSONMapping) -> bool:
+    mounts = template["spec"]["containers"][0].get("volumeMounts", ())
+    return any(mount["name"] == volumes.PROJECT_VOLUME and "readOnly" not in mount for mount in mounts)
+
+
+def _become_folder_owner(template: JSONObject, config: JSONMapping) -> str:
+    """Run a container that can write the project's folder as root. Return its former user, if that was another."""
+    container = template["spec"]["containers"][0]
+    named = (template["metadata"].get("annotations") or {}).get(docker_annotations.USER) or config.get("User") or ""
+    user = str((container.get("securityContext") or {}).get("runAsUser", named)).partition(":")[0]
+    if user in ("", "0", "root") or not _can_write_project(template):
+        return ""
+    workloads.section(container, "securityContext").update(runAsUser=0, runAsGroup=0)
+    variables = {entry["name"] for entry in container.get("env", ())}
+    variables |= {line.partition("=")[0] for line in config.get("Env") or ()}
+    if "HOME" not in variables and not user.isdigit():  # where pip and npm have installed the user's packages
+        container["env"] = [*container.get("env", ()), {"name": "HOME", "value": f"/home/{user}"}]
+    return user
+
+
+def for_review(
+    translation: Translation, objects: Sequence[JSONObject], secrets: Sequence[Path], *, is_strict: bool = False
+) -> list[JSONObject]:
+    """Return ``objects`` without the translation's mounts of the project's own folder, which need no approval.
+
+    They do need it if the folder contains one of the paths in ``secrets``, such as the cluster's data directory.
+    With ``is_strict``, so does a pod that can write the folder: it could change what the user runs later.
+    """
+    real_paths = [path.resolve() for path in secrets]
+
+    def is_exempt(volume: JSONObject) -> bool:
+        is_project = volume["name"] == volumes.PROJECT_VOLUME and "hostPath" in volume
+        return is_project and not any(path.is_relative_to(volume["hostPath"]["path"]) for path in real_paths)
+
+    reviewed = []
+    for obj in objects:
+        template = pod_template(obj) if any(obj is own for own in translation.objects) else None
+        if template and is_strict and _can_write_project(template):
+            reviewed.append(obj)
+        elif template and any(map(is_exempt, pod_volumes := template["spec"].get("volumes", ()))):
+            pod = template["spec"] | {"volumes": [volume for volume in pod_volumes if not is_exempt(volume)]}
+            reviewed.append(obj | {"spec": obj["spec"] | {"template": template | {"spec": pod}}})
+        else:
+            reviewed.append(obj)
+    return reviewed

@@ -1,0 +1,53 @@
+"""What a mount of Docker's socket becomes: a read-only view of the project, or if allowed Sextant's own socket.
+
+What the view shows of a service is on its workload, not on its pods, so that adding a proxy restarts no other service.
+"""
+
+import json
+import re
+from pathlib import Path
+
+from sextant._project.sources.boundary import Boundary
+from sextant._project.workloads.mount_rules import VIEW_NOTE, allowed_engine_socket, is_replaced_socket
+from sextant._project.workloads.network import Ports
+from sextant._project.workloads.service import Service, list_in_annotation
+from sextant.api.docker_annotations import DOCKER_VIEW, annotation
+from sextant.cri.annotations import DOCKER_SOCKET
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+_EXPOSED_PORT = re.compile(r"([0-9]{1,5})(/[a-z]+)?")
+
+
+def is_wanted(document: JSONMapping, boundary: Boundary) -> bool:
+    """Whether a service of the project gets the view."""
+    mounts = (mount for service in document["services"].values() for mount in service.get("volumes", ()))
+    sources = (Path(mount["source"]) for mount in mounts if mount["type"] == "bind")
+    return any(is_replaced_socket(source, boundary) for source in sources) and not allowed_engine_socket(boundary)
+
+
+def mount(service: Service, target: str) -> None:
+    list_in_annotation(service.template, DOCKER_SOCKET, target)
+    service.warn(VIEW_NOTE.format(target=target, socket="DATA_DIR/run/docker.sock"))
+
+
+def take_description(service: Service, document: JSONMapping, ports: Ports) -> dict[str, str]:
+    """Return the annotation that puts a service's workload into the view."""
+    networks = [document["networks"][key]["name"] for key in document["services"][service.key].get("networks", ())]
+    description = {
+        "labels": {key: value or "" for key, value in service.take("labels", {}).items()},
+        "networks": networks or ["host" if service.pod.get("hostNetwork") else "bridge"],
+        "ports": [f"{number}/{protocol.lower()}" for number, protocol in ports.listed],
+    }
+    return {DOCKER_VIEW: json.dumps(description, sort_keys=True)}
+
+
+def add_image(workload: JSONObject, config: JSONMapping) -> None:
+    """Add the labels and ports of its image's ``config`` to a workload that is in the view."""
+    if not (text := annotation(workload, DOCKER_VIEW)):
+        return
+    description = json.loads(text)
+    matches = (_EXPOSED_PORT.fullmatch(port.lower()) for port in config.get("ExposedPorts") or ())
+    exposed = {match[1] + (match[2] or "/tcp") for match in matches if match}
+    description["ports"] = sorted(exposed.union(description["ports"]))
+    description["labels"] = (config.get("Labels") or {}) | description["labels"]
+    workload["metadata"]["annotations"][DOCKER_VIEW] = json.dumps(description, sort_keys=True)

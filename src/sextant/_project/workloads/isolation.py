@@ -1,0 +1,97 @@
+"""Compose's networks as NetworkPolicies, and the isolation that a workload cannot have.
+
+A service admits the pods of its namespace, except those of the services that share no network with it. Naming the
+strangers, and not the members, also admits pods that ``dev`` has started and the programs beside the services.
+The same goes for a namespace that has joined one of its networks. There, a stranger's namesake gets in by its label.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from sextant._project.workloads import settings
+from sextant._project.workloads.volumes import object_name
+from sextant.api._project_names import ONE_OFF_LABEL, resource_name
+from sextant.api.docker_annotations import BEST_EFFORT, NETWORK_LABEL, SHARED_NETWORK
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+INTERNAL_LABELS = {"sextant.dev/internal": "true"}
+"""On the pods of a workload whose networks are all ``internal``."""
+_NAME_LABEL = "app.kubernetes.io/name"
+
+
+def shared_keys(document: JSONMapping, section: str) -> set[str]:
+    """Return the ``networks`` or ``volumes`` that other projects may use too: external ones, and those with a name."""
+    return {
+        key
+        for key, definition in document.get(section, {}).items()
+        if definition.get("external") or definition.get("name") not in (None, f"{document['name']}_{key}")
+    }
+
+
+def network_labels(document: JSONMapping, keys: Iterable[str], value: str = SHARED_NETWORK) -> dict[str, str]:
+    """Return the labels of the networks ``keys``. Another project can join any of them as an external one."""
+    names = (document["networks"][key]["name"] for key in keys)
+    return {NETWORK_LABEL + object_name(name): value for name in names}
+
+
+def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact: bool = True) -> Iterator[JSONObject]:
+    """Yield the services' policies. Without ``is_exact`` they keep out only strangers, and admit all other pods."""
+    networks = {resource_name(key): set(document["services"][key].get("networks", ())) for key in services}
+    networks = {name: own for name, own in networks.items() if own}  # the others have a network_mode
+    shared = shared_keys(document, "networks")
+    for name, own in networks.items():
+        strangers = sorted(other for other, theirs in networks.items() if own.isdisjoint(theirs))
+        if not (is_exact or strangers):
+            continue
+        exclusions = [{"key": key, "operator": "NotIn", "values": strangers} for key in (_NAME_LABEL, ONE_OFF_LABEL)]
+        peer: JSONObject = {"podSelector": {"matchExpressions": exclusions} if strangers else {}}
+        if not (is_exact and own.isdisjoint(shared)):
+            peer["namespaceSelector"] = {}
+        on_networks = ({"matchLabels": network_labels(document, [key])} for key in sorted(own))
+        guests = [
+            {"namespaceSelector": joined, "podSelector": pods}
+            for joined in on_networks
+            for pods in (peer["podSelector"], joined)
+        ]
+        spec = {"podSelector": {"matchLabels": {_NAME_LABEL: name}}, "ingress": [{"from": [peer, *guests]}]}
+        metadata = {"name": f"{name}-networks", "annotations": {BEST_EFFORT: "true"}}
+        yield {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+
+
+def is_internal(document: JSONMapping, key: str) -> bool:
+    networks = document["services"][key].get("networks", ())
+    return bool(networks) and all(document["networks"][network].get("internal") for network in networks)
+
+
+def internal_policy(project: str) -> JSONObject:
+    """Return the policy that lets the pods with ``INTERNAL_LABELS`` reach only pods, their node and name servers."""
+    lookups = {"ports": [{"port": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]}
+    egress = [{"to": [{"namespaceSelector": {}}]}, lookups]
+    spec = {"podSelector": {"matchLabels": dict(INTERNAL_LABELS)}, "policyTypes": ["Egress"], "egress": egress}
+    metadata = {"name": f"{object_name(project)}-internal", "annotations": {BEST_EFFORT: "true"}}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+
+
+def refusal_of_workload(document: JSONMapping, key: str) -> str:
+    """Return why a service must not run as a workload, or "" if it may."""
+    service = document["services"][key]
+    if lacking := list(settings.impossible_protections(service, document)):
+        return settings.describe_unprotected(key, lacking)
+    if _has_guarded_network(service, document):
+        lacking.append(f"network_mode {service['network_mode']}")
+    for text in service.get("security_opt", ()):
+        kind, profile = settings.split_security_option(text)
+        is_enforced = kind == "seccomp" or (kind == "apparmor" and settings.has_apparmor())
+        if is_enforced and profile not in ("unconfined", "docker-default"):
+            lacking.append(f"security_opt {text}")
+    remedy = "a Deployment cannot have that, but the containers of 'sextant compose up' can, after a 'down'"
+    return f"{settings.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
+
+
+def _has_guarded_network(service: JSONMapping, document: JSONMapping) -> bool:
+    """Whether a service has no network, or that of a container which may be its VPN or firewall."""
+    kind, _, name = service.get("network_mode", "").partition(":")
+    if kind != "service" or name not in document["services"]:
+        return kind in ("none", "disabled", "container")
+    donor = document["services"][name]
+    may_filter = bool(donor.keys() & {"cap_add", "privileged"})
+    return may_filter or is_internal(document, name) or _has_guarded_network(donor, document)

@@ -1,0 +1,103 @@
+"""Chooses a service's workload by how it starts and ends: ``depends_on``, ``restart`` and its replicas."""
+
+from collections.abc import Mapping
+
+from sextant._docker.model import restarts
+from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
+from sextant._project.workloads.service import Service
+from sextant._project.workloads.settings import restart_policy
+from sextant._project.workloads.volumes import keep_one_writer
+from sextant.api import docker_annotations
+from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION
+from sextant.foundation.jsonio import JSONObject
+
+RESTARTS_AFTER_SUCCESS = "restart is approximated: a container that exits with 0 is started again"
+
+
+def take_replicas(service: Service) -> int:
+    return int(service.take("deploy.replicas", service.take("scale", 1)))
+
+
+def is_one_off(service: Service) -> bool:
+    """Whether a service is known to end, and so becomes a Job."""
+    mode = (service.unread.get("deploy") or {}).get("mode", "")
+    return "service_completed_successfully" in service.awaited or mode.endswith("-job")
+
+
+def has_restart_policy(service: Service) -> bool:
+    return bool(service.unread.get("restart") or (service.unread.get("deploy") or {}).get("restart_policy"))
+
+
+def take_workload(service: Service, services: Mapping[str, Service], replicas: int, *, is_local: bool) -> JSONObject:
+    """Return the Job or Deployment of a service whose pod template is complete."""
+    policy = _take_restart(service)
+    if is_one_off(service):
+        service.pod["restartPolicy"] = "Never"
+        limit = restarts.backoff_limit(policy)
+        spec = {"backoffLimit": limit} | ({} if replicas == 1 else {"completions": replicas, "parallelism": replicas})
+        workload: JSONObject = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {}, "spec": spec}
+    else:
+        selector = {"matchLabels": dict(service.template["metadata"]["labels"])}
+        workload = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": {"selector": selector}}
+        workload["spec"] |= {} if replicas == 1 else {"replicas": replicas}
+        if service.is_exact or not service.source or service.pod.get("hostNetwork"):
+            workload["spec"]["strategy"] = {"type": "Recreate"}
+        if is_local:
+            _ask_for_policy(service, policy)
+        else:
+            _warn_of_policy(service, policy)
+    if (service.unread.get("deploy") or {}).get("mode") in ("replicated", "replicated-job"):
+        service.take("deploy.mode")
+    workload["metadata"] = {
+        "name": service.name,
+        "annotations": _take_dependencies(service, services, is_local=is_local),
+    }
+    workload["spec"]["template"] = service.template
+    keep_one_writer(workload)
+    return workload
+
+
+def _ask_for_policy(service: Service, policy: JSONObject) -> None:
+    """Have the node obey a restart policy. Without one, ``dev`` retries a service that has started too early."""
+    annotation = restarts.restart_annotation(policy)
+    if not annotation:
+        if policy["MaximumRetryCount"]:
+            service.warn("ignoring max_attempts, which limits only the condition on-failure")
+        return
+    if policy["Name"] or service.is_exact:
+        service.annotate(docker_annotations.RESTART, annotation)
+    # Nothing tells whether one without a port is a worker or does one thing and ends, so both must work.
+    if not service.is_exact and (policy["Name"] or "readinessProbe" not in service.container):
+        service.annotate(docker_annotations.STAYS_COMPLETED)
+
+
+def _warn_of_policy(service: Service, policy: JSONObject) -> None:
+    if policy["Name"] == "no" or policy["MaximumRetryCount"]:
+        service.warn("restart is approximated: a container that fails is started again, without a limit")
+    if policy["Name"] in ("no", "on-failure"):
+        service.warn(RESTARTS_AFTER_SUCCESS)
+
+
+def _take_restart(service: Service) -> JSONObject:
+    policy = restart_policy(service.key, service.unread)
+    for key in ("restart", "deploy.restart_policy.condition", "deploy.restart_policy.max_attempts"):
+        service.take(key)
+    return policy
+
+
+def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:
+    conditions = []
+    restarting = []
+    optional = []
+    for key, dependency in service.take("depends_on", {}).items():
+        if key in services:
+            conditions.append(f"{services[key].name}={dependency['condition']}")
+            if not dependency["required"]:
+                optional.append(services[key].name)
+            if dependency.get("restart") and is_local:
+                restarting.append(services[key].name)
+            elif dependency.get("restart"):
+                service.warn(f"it is not restarted when {key} is updated (depends_on.restart)")
+    lists = {OPTIONAL_ANNOTATION: optional, RESTARTS_WITH_ANNOTATION: restarting}
+    details = {key: ",".join(names) for key, names in lists.items() if names}
+    return {DEPENDS_ON_ANNOTATION: ",".join(conditions)} | details

@@ -1,0 +1,105 @@
+"""A Compose service during its translation: the keys that are still unread, and the pod that is made of the others."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from sextant._docker.model.pod import Omission
+from sextant._project.manifests import workloads
+from sextant.api import docker_annotations
+from sextant.foundation.jsonio import JSONObject
+
+_OMISSION_WARNINGS = {
+    "Cmd": "ignoring the empty entrypoint or command, so the image's own is used",
+    "Domainname": "ignoring domainname, as there is no hostname",
+    "ExtraHosts": "ignoring extra_hosts {value}, which is not a DNS name with an IP address",
+    "GroupAdd": "ignoring group_add {value}: give numbers",
+    "Hostname": "ignoring hostname {value}, which cannot be the name of its pod",
+    "NetworkMode": "ignoring network_mode {value}",
+    "SecurityOpt": "ignoring security_opt {value}",
+    "StopSignal": "ignoring stop_signal {value}: {reason}",
+    "Sysctls": "ignoring sysctls {value}, which Kubernetes does not count as safe for this pod",
+    "Ulimits": "ignoring ulimits.{value}: {reason}",
+    "Ulimits.Hard": "ulimits.{value} stays within the cluster's own hard limit; {reason}",
+    "User": "ignoring user {value}: only the local cluster looks up names, so give numbers",
+}
+
+
+@dataclass(slots=True)
+class Service:
+    """One service. ``key`` is its name in the file, and ``name`` that of its objects.
+
+    Whatever honours a key takes it out of ``unread``, so that none is ignored without a warning. ``source`` names the
+    build whose image it runs, if any. ``awaited`` has the conditions under which other services depend on it.
+    """
+
+    key: str
+    name: str
+    unread: JSONObject
+    warnings: list[str]
+    source: str = ""
+    awaited: frozenset[str] = frozenset()
+    template: JSONObject = field(default_factory=dict)
+    is_exact: bool = False
+    """Whether it gets Compose's exact meaning."""
+
+    @property
+    def pod(self) -> JSONObject:
+        return workloads.section(self.template, "spec")
+
+    @property
+    def container(self) -> JSONObject:
+        container: JSONObject = self.pod["containers"][0]
+        return container
+
+    def take(self, path: str, default: Any = None) -> Any:
+        """Remove the key at a dotted ``path`` from the unread ones, and return its value."""
+        value = take(self.unread, path)
+        return default if value is None else value
+
+    def annotate(self, key: str, value: str = "true") -> None:
+        """Set an annotation of its pods."""
+        workloads.section(self.template, "metadata", "annotations")[key] = value
+
+    def warn(self, text: str) -> None:
+        self.warnings.append(f"service {self.key}: {text}")
+
+    def warn_of_omissions(self, omissions: Iterable[Omission]) -> None:
+        """Name the settings that its pod cannot express, by their keys in the file."""
+        for omission in omissions:
+            self.warn(_OMISSION_WARNINGS[omission.field].format(value=omission.value, reason=omission.reason))
+
+    def warn_of_unread(self, entry: JSONObject, prefix: str = "") -> None:
+        """Name the keys that are left in ``entry``, the part of the service at ``prefix``."""
+        if keys := [f"{prefix}{key}" for key in unread_keys(entry)]:
+            self.warn(f"ignoring {', '.join(keys)}")
+
+
+def take(entry: JSONObject, path: str) -> Any:
+    *parents, key = path.split(".")
+    for parent in parents:
+        entry = entry.get(parent) or {}
+    return entry.pop(key, None)
+
+
+def unread_keys(entry: JSONObject) -> Iterator[str]:
+    """Yield the dotted paths of the keys that have a value. Only the sections that are read in part are entered."""
+    for key, value in sorted(entry.items()):
+        if key in _SECTIONS and isinstance(value, dict):
+            yield from (f"{key}.{inner}" for inner in unread_keys(value))
+        elif value not in (None, {}, []):
+            yield key
+
+
+_SECTIONS = {"bind", "build", "deploy", "develop", "exec", "limits", "reservations", "resources", "restart_policy"}
+_SECTIONS |= {"tmpfs", "volume"}
+
+
+def list_in_annotation(obj: JSONObject, key: str, name: str) -> None:
+    """Add ``name`` to an annotation with comma-separated entries."""
+    annotations = workloads.section(obj, "metadata", "annotations")
+    annotations[key] = ",".join(dict.fromkeys(filter(None, [*annotations.get(key, "").split(","), name])))
+
+
+def fill_from_image(template: JSONObject, volume: JSONObject) -> None:
+    list_in_annotation(template, docker_annotations.FILL_VOLUMES, volume["name"])

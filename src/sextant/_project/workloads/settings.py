@@ -1,0 +1,66 @@
+"""Settings of a service that containers and workloads read alike. This imports little of ``dev``."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from sextant._docker.model import restarts
+from sextant._project.errors import DevError
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+_SYNONYMS = {"none": "no", "false": "no", "any": "always"}
+_WITHOUT_SANDBOX = {
+    "runtime": r"|runc|crun|nvidia|amd|habana|io\.containerd\.runc\.v[12]",
+    "isolation": "|default|process",
+    "userns_mode": "|host|keep-id.*",
+}
+"""By key, the values that ask for no more isolation than every container has."""
+_ICC = "com.docker.network.bridge.enable_icc"
+_SELINUX = Path("/sys/fs/selinux/enforce")
+_APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
+
+
+def restart_policy(key: str, service: JSONMapping) -> JSONObject:
+    """Return Docker's ``RestartPolicy``, whose name is "" if none is given."""
+    deployed = (service.get("deploy") or {}).get("restart_policy") or {}
+    text = deployed.get("condition", "any") if deployed else service.get("restart", "")
+    name, _, limit = text.partition(":")
+    name = _SYNONYMS.get(name, name)
+    if name not in ("", *restarts.NAMES) or (limit and not limit.isdecimal()):
+        raise DevError(f"service {key}: restart is {text!r}, not no, always, on-failure or unless-stopped")
+    return {"Name": name, "MaximumRetryCount": deployed.get("max_attempts", int(limit[:9] or 0))}
+
+
+def ulimit(name: str, value: JSONObject | int) -> JSONObject:
+    soft, hard = (value.get("soft", 0), value.get("hard", 0)) if isinstance(value, dict) else (value, value)
+    return {"Name": name, "Soft": soft, "Hard": hard}
+
+
+def split_security_option(text: str) -> tuple[str, str]:
+    kind, _, value = text.partition("=" if "=" in text else ":")
+    return kind, value
+
+
+def has_apparmor() -> bool:
+    return _APPARMOR.exists() and _APPARMOR.read_bytes().startswith(b"Y")
+
+
+def impossible_protections(service: JSONMapping, document: JSONMapping) -> Iterator[str]:
+    """Yield the settings by which Docker would isolate a service on this machine, and which Sextant lacks."""
+    for key, pattern in _WITHOUT_SANDBOX.items():
+        if not re.fullmatch(pattern, service.get(key, "")):
+            yield f"{key} {service[key]}"
+    for text in service.get("security_opt", ()):
+        kind, value = split_security_option(text)
+        if kind == "label" and value != "disable" and _SELINUX.exists():
+            yield f"security_opt {text}"
+    for key in service.get("networks", ()):
+        network = document["networks"][key]
+        if network.get("driver_opts", {}).get(_ICC, "").lower() in ("0", "f", "false"):
+            yield f"enable_icc false of the network {key}"
+        if network.get("driver") in ("none", "null"):
+            yield f"the driver {network['driver']} of the network {key}"
+
+
+def describe_unprotected(key: str, settings: list[str]) -> str:
+    return f"service {key} is not started, as it would lack the isolation of {', '.join(settings)}"

@@ -1,0 +1,1 @@
+"""``sextant init``: the templates of a new project, and the code that fills them in."""
