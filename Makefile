@@ -29,13 +29,13 @@ help:            ## this list
 
 up: $(VENV)/.run ## set up the environment and start the cluster in the background
 	@$(BIN)/python -m compileall -q src
-	$(BIN)/python scripts/run_compiled.py $(BIN)/sextant up --detach --install
+	$(BIN)/python scripts/package/run_compiled.py $(BIN)/sextant up --detach --install
 
 down: $(VENV)/.run ## stop the cluster and all its containers
 	$(BIN)/sextant down
 
 peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other programs that tests run against
-	scripts/install_peers.sh $(BIN)/python
+	scripts/install/install_peers.sh $(BIN)/python
 
 test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot run is skipped with a reason
 	$(BIN)/python $(PYTEST_ARGUMENTS) --tier $(TIER) $(PYTEST_FLAGS)
@@ -45,7 +45,7 @@ test-long: $(TEST_TOOLS) $(VENV)/.site ## the long tests of what has changed sin
 
 test-all: $(TEST_TOOLS) $(VENV)/.site ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
 	SEXTANT_LONG=1 $(BIN)/python $(PYTEST_ARGUMENTS) --tier all $(PYTEST_FLAGS)
-	scripts/test_other_pythons.sh $(BIN)/python
+	scripts/check/test_other_pythons.sh $(BIN)/python
 
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data/coverage
 coverage: $(TEST_TOOLS) $(if $(filter all,$(TIER)),$(VENV)/.site) ## branch coverage of `make test` and its subprocesses, or of everything with TIER=all
@@ -57,7 +57,7 @@ coverage: $(TEST_TOOLS) $(if $(filter all,$(TIER)),$(VENV)/.site) ## branch cove
 check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budgets, docs
 	node_modules/.bin/biome ci . && node_modules/.bin/tsc
 	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" $(PYTEST_FLAGS) tests/architecture tests/docs
-	printf '%s\n' win32 darwin | xargs -P2 -I{} $(BIN)/mypy --config-file scripts/mypy-portable.toml --platform {} --cache-dir "$${MYPY_CACHE_DIR:-.mypy_cache}/{}"
+	printf '%s\n' win32 darwin | xargs -P2 -I{} $(BIN)/mypy --config-file scripts/check/mypy-portable.toml --platform {} --cache-dir "$${MYPY_CACHE_DIR:-.mypy_cache}/{}"
 
 native: $(NATIVE) ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
@@ -65,18 +65,18 @@ bench: $(if $(NAME),$(NATIVE),$(VENV)/.stamp) $(if $(filter inference% all,$(NAM
 	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME) $(if $(filter 0,$(RECORD)),,--record)
 
 docs: $(VENV)/.stamp ## regenerate the reference pages, the measured figures and the table of declared paths
-	$(BIN)/python scripts/generate_docs.py
+	$(BIN)/python scripts/manual/generate_docs.py
 	$(BIN)/python -m bench._pages
-	$(BIN)/python scripts/build_path_declarations.py
+	$(BIN)/python scripts/generate/build_path_declarations.py
 
 kubernetes: $(VENV)/.stamp ## follow Kubernetes VERSION: regenerate its data and list the decisions; needs go; KUBE_APISERVER=PATH saves a build
-	$(BIN)/python scripts/follow_kubernetes.py $(VERSION) $(addprefix --kube-apiserver=,$(KUBE_APISERVER))
+	$(BIN)/python scripts/generate/follow_kubernetes.py $(VERSION) $(addprefix --kube-apiserver=,$(KUBE_APISERVER))
 
 site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server
 	$(BIN)/python -m mkdocs build
 
 dist: $(VENV)/.dist ## the source archive, the pure wheel and a manylinux wheel for each Python, in dist; needs micromamba
-	scripts/build_dist.sh $(BIN)/python
+	scripts/package/build_dist.sh $(BIN)/python
 
 release-check: $(VENV)/.stamp ## all that a release must pass (hours); resumes where it stopped; STEPS=... selects, AGAIN=... repeats
 	$(BIN)/python -m tests.support.release_check $(STEPS) $(addprefix --again=,$(AGAIN))
@@ -88,16 +88,16 @@ node_modules/.stamp: package-lock.json
 
 # what running needs, the examples included
 $(VENV)/.run: $(INSTALL_INPUTS)
-	@$(PY) scripts/install_environment.py $(VENV) examples
+	@$(PY) scripts/install/install_environment.py $(VENV) examples
 	@touch $@
 
 # that, and the tools of development
 $(VENV)/.stamp: $(INSTALL_INPUTS)
-	@$(PY) scripts/install_environment.py $(VENV) dev
+	@$(PY) scripts/install/install_environment.py $(VENV) dev
 	@touch $@ $(VENV)/.run
 
 $(VENV)/.bench $(VENV)/.dist $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
-	@$(PY) scripts/install_environment.py $(VENV) $*
+	@$(PY) scripts/install/install_environment.py $(VENV) $*
 	@touch $@
 
 $(NATIVE): $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -path '*/__pycache__/*')

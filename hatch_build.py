@@ -1,7 +1,7 @@
 """Build hook that adds the web pages' libraries, and compiles the hot modules, listed in pyproject.toml, with mypyc.
 
-The libraries are fetched by scripts/fetch_web_libraries.py. If that fails, one line says so and the pages use plain
-fallbacks. SEXTANT_WEB_LIBRARIES=0 never fetches; SEXTANT_WEB_LIBRARIES=1 makes a failure an error.
+The libraries are fetched by scripts/package/fetch_web_libraries.py. If that fails, one line says so and the pages use
+plain fallbacks. SEXTANT_WEB_LIBRARIES=0 never fetches; SEXTANT_WEB_LIBRARIES=1 makes a failure an error.
 
 Without a C compiler, or if compilation fails, the wheel is pure Python and one line says so. SEXTANT_NATIVE=0 never
 compiles; SEXTANT_NATIVE=1 makes a failure an error. Both wheels contain the sources, and Python prefers the compiled
@@ -82,7 +82,7 @@ class NativeBuildHook(BuildHookInterface[Any]):
         return [*tools, *imported] if _is_wanted() else []
 
     def _fetch_web_libraries(self) -> None:
-        fetcher = runpy.run_path(str(Path(self.root, "scripts", "fetch_web_libraries.py")))
+        fetcher = runpy.run_path(str(Path(self.root, "scripts/package/fetch_web_libraries.py")))
         try:
             fetcher["fetch"]()
         except fetcher["FetchError"] as error:

@@ -1,9 +1,9 @@
-# The manual as a web site: `make site`. scripts/site_hooks.py adds the pages outside docs/ and makes the navigation.
+# The manual as a web site: `make site`. scripts/manual/site_hooks.py adds the pages outside docs/ and makes the navigation.
 site_name: Sextant
 site_dir: build/site
 strict: true
 use_directory_urls: false
-hooks: [scripts/site_hooks.py]
+hooks: [scripts/manual/site_hooks.py]
 
 theme:
   name: readthedocs

@@ -28,5 +28,7 @@ def test_the_tables_name_packages_tests_and_peers_that_exist():
     assert [package for package in WORDS if not (ROOT / PACKAGE / package).is_dir()] == []
     named = [group for groups in PEERS.values() for group in groups]
     assert peers_of(long_files()) == named
-    groups = re.findall(r"(?m)^ +([\w-]+)\)", (ROOT / "scripts/install_peers.sh").read_text())  # "    kafka) ..."
+    groups = re.findall(
+        r"(?m)^ +([\w-]+)\)", (ROOT / "scripts/install/install_peers.sh").read_text()
+    )  # "    kafka) ..."
     assert set(named) <= set(groups)

@@ -13,7 +13,7 @@ from sextant.prometheus.config.scalars import FileName
 
 pytestmark = pytest.mark.slow  # it imports every component
 
-SCRIPT = Path(__file__).parents[2] / "scripts/build_path_declarations.py"
+SCRIPT = Path(__file__).parents[2] / "scripts/generate/build_path_declarations.py"
 
 
 @pytest.fixture(scope="module")

@@ -53,7 +53,7 @@ def test_skips_are_counted_by_cause_under_their_remedy():
         "     1  helm is not installed",
         "These do not apply to this machine",
         "     1  needs Linux",
-        "To run these, run `sudo scripts/install_system_packages.sh`",
+        "To run these, run `sudo scripts/install/install_system_packages.sh`",
         "     1  not installed: runc, nft",
     ]
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from scripts.doc_blocks import filled, names, table
+from scripts.manual.doc_blocks import filled, names, table
 
 START, END = "<!-- generated: sample.keys -->", "<!-- end generated -->"
 
@@ -13,7 +13,7 @@ START, END = "<!-- generated: sample.keys -->", "<!-- end generated -->"
 @pytest.fixture(autouse=True)
 def sample(monkeypatch):
     module = SimpleNamespace(keys=lambda: table(["Keys"], [[names(["a|b", "c"])]]))
-    monkeypatch.setitem(sys.modules, "scripts.doc_blocks.sample", module)
+    monkeypatch.setitem(sys.modules, "scripts.manual.doc_blocks.sample", module)
 
 
 def test_each_block_is_replaced():

@@ -75,7 +75,7 @@ def test_the_readme_names_the_package_and_no_page_installs_its_namesake():
 
 def test_the_command_line_reference_is_current():
     result = subprocess.run(
-        [sys.executable, ROOT / "scripts" / "generate_docs.py", "--check"],
+        [sys.executable, ROOT / "scripts/manual/generate_docs.py", "--check"],
         capture_output=True,
         text=True,
         check=False,

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from scripts import settings_reference as reference
+from scripts.manual import settings_reference as reference
 from sextant.cli import etcd_flags
 from sextant.cli.kubeapiserver import flags as apiserver
 from sextant.controllers.program import flags as controllers

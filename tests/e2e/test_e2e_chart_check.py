@@ -1,4 +1,4 @@
-"""``scripts/check_charts.py`` on small charts: one that is awkward for stand-ins, and one with every kind of fault."""
+"""``check_charts.py`` on small charts: one that is awkward for stand-ins, and one with every kind of fault."""
 
 import json
 import subprocess
@@ -145,7 +145,7 @@ def write_chart(folder, name, files):
 
 
 def check(folder, *flags):
-    command = [sys.executable, CHECKOUT / "scripts/check_charts.py", folder, "--up=--only node", *flags]
+    command = [sys.executable, CHECKOUT / "scripts/check/check_charts.py", folder, "--up=--only node", *flags]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 

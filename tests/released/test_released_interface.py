@@ -27,7 +27,7 @@ def breaks(promised: set[str], present: set[str]) -> list[str]:
 
 @pytest.mark.uncompiled
 def test_every_promised_name_argument_and_flag_is_there_without_a_warning():
-    script = HERE.parents[1] / "scripts/public_interface.py"
+    script = HERE.parents[1] / "scripts/check/public_interface.py"
     printed = subprocess.check_output([sys.executable, "-W", "error::DeprecationWarning", script], text=True)
     assert breaks(set((HERE / "interface.txt").read_text().splitlines()), set(printed.splitlines())) == []
 

@@ -59,7 +59,7 @@ PEERS = {
     "runtime_trees": ["image-tools"],
     "sdks": ["otel-sdks", "telemetrygen"],
 }
-"""By a word in a test's path: the groups of scripts/install_peers.sh that it needs besides the usual ones."""
+"""By a word in a test's path: the groups of scripts/install/install_peers.sh that it needs besides the usual ones."""
 
 
 def changed_since(commit: str) -> list[str]:
@@ -134,7 +134,7 @@ def main() -> int:
     if options.list or not files:
         sys.stdout.writelines(f"{path}\n" for path in files)
         return 0
-    subprocess.run([ROOT / "scripts/install_peers.sh", sys.executable, "usual", *peers_of(files)], check=True)
+    subprocess.run([ROOT / "scripts/install/install_peers.sh", sys.executable, "usual", *peers_of(files)], check=True)
     return subprocess.call([sys.executable, "-m", "pytest", "--tier=long", *pytest_flags, *files], cwd=ROOT)
 
 

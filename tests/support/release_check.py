@@ -40,8 +40,8 @@ flags=(--strict-skips --timeout=300 "--cpu-times=$RECORD/cpu-times.tsv")
 
 # prepare PEERS...
 prepare() {
-  scripts/install_system_packages.sh
-  scripts/install_peers.sh "$PYTHON" usual "$@"
+  scripts/install/install_system_packages.sh
+  scripts/install/install_peers.sh "$PYTHON" usual "$@"
   make -s node_modules/.stamp
 }
 run_tests() { "$PYTHON" -m pytest -q "${flags[@]}" "$@"; }
@@ -49,7 +49,7 @@ resume_tests() {
   run_tests "--resume=$RECORD" -n "${WORKERS:-3}" --dist loadgroup --no-loadscope-reorder --ignore tests/vm "$@"
 }
 use_compiled_form() {
-  scripts/unpack_compiled_form.sh "$PYTHON"
+  scripts/package/unpack_compiled_form.sh "$PYTHON"
   export PYTHONPATH=$PWD/build/ci
 }
 # use_wheel VARIABLE PYTHON_TAG
@@ -97,9 +97,8 @@ def steps() -> dict[str, str]:
 
 
 def python_step(version: str) -> str:
-    return (
-        f'prepare; SEXTANT_PYTHONS={version} scripts/test_other_pythons.sh "$PYTHON" "${{flags[@]}}" "--resume=$RECORD"'
-    )
+    command = 'scripts/check/test_other_pythons.sh "$PYTHON" "${flags[@]}" "--resume=$RECORD"'
+    return f"prepare; SEXTANT_PYTHONS={version} {command}"
 
 
 def machine_step(profile: Profile) -> str:
@@ -109,7 +108,7 @@ def machine_step(profile: Profile) -> str:
     if profile.architecture == HOST_ARCHITECTURE:  # `make dist` compiles for no other
         major, minor = GUEST_PYTHONS[profile.suite]
         lines.append(f"use_wheel SEXTANT_VM_WHEEL cp{major}{minor}")
-    lines.append(f"scripts/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
+    lines.append(f"scripts/install/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
     lines.append(f"run_tests tests/vm --tier all -k '{profile.name}] or [{profile.name}-' --capture=tee-sys")
     return "\n".join(lines)
 

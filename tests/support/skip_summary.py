@@ -9,7 +9,7 @@ import pytest
 from sextant.cluster._doctor.fixes import allow_user_namespaces
 from tests.support.skips import reason_of
 
-BY_NAME = "scripts/install_peers.sh .venv/bin/python"
+BY_NAME = "scripts/install/install_peers.sh .venv/bin/python"
 PRIVILEGED = "start the container with `docker run --privileged`"
 DOCTOR = "run `.venv/bin/sextant doctor --fix`"
 # The first pattern that is found in a reason, as whole words, gives the remedy.
@@ -40,9 +40,9 @@ REMEDIES = {
     (
         r"runc|nft|nftables|iptables|ip|newuidmap|slirp4netns|containernetworking-plugins|busybox|curl|nghttp|h2load"
         r"|skopeo|buildah|faketime|chromium|Alertmanager|amtool|debootstrap|qemu|ssh|PostgreSQL|npm|Node\.js|mvn|javac?"
-    ): "run `sudo scripts/install_system_packages.sh`",
+    ): "run `sudo scripts/install/install_system_packages.sh`",
     r"could not import|Envoy": "run `rm -r .venv && make test`",
-    r"not installed": "run `sudo scripts/install_system_packages.sh PACKAGE`, with the program's Debian package",
+    r"not installed": "run `sudo scripts/install/install_system_packages.sh PACKAGE`, with the Debian package's name",
 }
 
 

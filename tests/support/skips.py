@@ -12,7 +12,7 @@ from tests.support.privileges import why_unprivileged
 
 # (test file, reason), both as glob patterns
 EXPECTED = [
-    # Peers and outside data that scripts/install_peers.sh does not install.
+    # Peers and outside data that scripts/install/install_peers.sh does not install.
     ("*/test_e2e_csi.py", "hostpathplugin is not installed"),
     ("*", "the WebAssembly module * is not installed*"),
     ("*/test_apiserver_beside_the_original.py", "no CustomResourceDefinitions in *"),

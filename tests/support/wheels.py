@@ -21,7 +21,7 @@ KEPT_WHEELS = 8
 # an environment may be made without pip
 PIP_PYTHON = sys.executable if importlib.util.find_spec("pip") else str(Path(sys.base_prefix) / "bin" / "python3")
 BUILD_FILES = (
-    *("pyproject.toml", "hatch_build.py", "scripts/fetch_web_libraries.py", "package-lock.json"),
+    *("pyproject.toml", "hatch_build.py", "scripts/package/fetch_web_libraries.py", "package-lock.json"),
     *("README.md", "LICENSE", "NOTICE"),
 )
 

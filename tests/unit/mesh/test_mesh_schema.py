@@ -4,7 +4,7 @@ import ast
 
 import pytest
 
-from scripts.build_envoy_types import class_lines, render
+from scripts.generate.build_envoy_types import class_lines, render
 from sextant.mesh.generate import schema
 
 

@@ -1,4 +1,4 @@
-"""What ``scripts/check_charts.py`` makes of the objects that it sees."""
+"""What ``scripts/check/check_charts.py`` makes of the objects that it sees."""
 
 import importlib
 from unittest.mock import AsyncMock
@@ -10,7 +10,7 @@ from tests.support.clusters import CHECKOUT
 
 @pytest.fixture
 def inspection(monkeypatch):
-    monkeypatch.syspath_prepend(CHECKOUT / "scripts")
+    monkeypatch.syspath_prepend(CHECKOUT / "scripts/check")
     return importlib.import_module("chartcheck.inspection")
 
 

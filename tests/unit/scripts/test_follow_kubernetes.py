@@ -20,7 +20,7 @@ FACTS = {
 
 @pytest.fixture
 def script(monkeypatch):
-    monkeypatch.syspath_prepend(CHECKOUT / "scripts")
+    monkeypatch.syspath_prepend(CHECKOUT / "scripts/generate")
     return importlib.import_module
 
 
@@ -37,7 +37,7 @@ def record(script):
 @pytest.mark.slow
 def test_the_newest_version_is_written_once():
     spelling = re.compile(rf"(?<![\d.])(1|v0)\.{NEWEST_MINOR}(?!\d)")
-    paths = [*CHECKOUT.glob("src/**/*.py"), *CHECKOUT.glob("scripts/**/*.py"), *CHECKOUT.glob("scripts/*.sh")]
+    paths = [*CHECKOUT.glob("src/**/*.py"), *CHECKOUT.glob("scripts/**/*.py"), *CHECKOUT.glob("scripts/*/*.sh")]
     copies = []
     for path in [*paths, CHECKOUT / "Makefile"]:
         name, text = path.relative_to(CHECKOUT).as_posix(), path.read_text(encoding="utf-8")

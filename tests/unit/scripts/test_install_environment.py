@@ -1,4 +1,4 @@
-"""``scripts/install_environment.py``, by which the Makefile installs with uv, pip's settings and the lock."""
+"""``scripts/install/install_environment.py``, by which the Makefile installs with uv, pip's settings and the lock."""
 
 import os
 import subprocess
@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts import install_environment
-from scripts.install_environment import LOCK, ROOT, install, pip_settings, uv_variables
+from scripts.install import install_environment
+from scripts.install.install_environment import LOCK, ROOT, install, pip_settings, uv_variables
 from tests.support.peers import find_peer, needs_peer
 
 PIP_CONF = """

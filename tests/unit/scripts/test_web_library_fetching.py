@@ -1,4 +1,4 @@
-"""``scripts/fetch_web_libraries.py`` with registries and a proxy on loopback, and without npm."""
+"""``scripts/package/fetch_web_libraries.py`` with registries and a proxy on loopback, and without npm."""
 
 import base64
 import contextlib
@@ -76,7 +76,7 @@ def registry(serve):
 @pytest.fixture
 def script(tmp_path, monkeypatch, registry):
     """The script in a checkout of its own, on a machine whose settings name ``registry``."""
-    monkeypatch.syspath_prepend(Path(__file__).parents[3] / "scripts")
+    monkeypatch.syspath_prepend(Path(__file__).parents[3] / "scripts/package")
     module = importlib.import_module("fetch_web_libraries")
     monkeypatch.setattr(module, "ROOT", tmp_path / "checkout")
     monkeypatch.setattr(module, "TARGET", tmp_path / "lib")

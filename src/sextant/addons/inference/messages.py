@@ -1,4 +1,4 @@
-"""The protobuf messages of the Open Inference Protocol, built by scripts/build_inference_protocol.py."""
+"""The protobuf messages of the Open Inference Protocol, built by scripts/generate/build_inference_protocol.py."""
 
 import zlib
 from functools import cache

@@ -1,4 +1,4 @@
-"""Reads ``assets/versions.json``, which scripts/build_version_assets.py generates.
+"""Reads ``assets/versions.json``, which scripts/generate/build_version_assets.py generates.
 
 The asset has, for a resource or field, the last version that lacks it, and for a gate, each change of its state.
 """

@@ -1,7 +1,7 @@
 """Validation of required fields and enums, for every built-in kind.
 
 The rules are generated: those of Kubernetes' OpenAPI document that kube-apiserver enforces (see
-scripts/build_api_constraints.py). Metadata and status are not checked here, nor are pod specs, which `podspec`
+scripts/generate/build_api_constraints.py). Metadata and status are not checked here, nor are pod specs, which `podspec`
 checks completely.
 """
 

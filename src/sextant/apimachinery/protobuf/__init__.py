@@ -1,8 +1,8 @@
 """The protobuf wire format of the built-in kinds, which Go clients send and kubectl's libraries prefer.
 
 A body is a four-byte prefix (``k8s`` and a zero byte) and a runtime.Unknown envelope that holds the object's message.
-Field numbers come from a generated data file (see scripts/build_protobuf_fields.py). In Python, an object is the JSON
-document that Go would produce for the message.
+Field numbers come from a generated data file (see scripts/generate/build_protobuf_fields.py). In Python, an object is
+the JSON document that Go would produce for the message.
 """
 
 from sextant.apimachinery.protobuf.decoding import decode_envelope, decode_message

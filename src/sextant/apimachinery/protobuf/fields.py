@@ -31,7 +31,7 @@ class ProtobufError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """A protobuf field descriptor. ``marks`` are flags defined by scripts/build_protobuf_fields.py."""
+    """A protobuf field descriptor. ``marks`` are flags defined by scripts/generate/build_protobuf_fields.py."""
 
     number: int
     type: str

@@ -15,7 +15,7 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 INDEX = "docs/index.md"
 PROJECT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SCOPE.md", "SECURITY.md", "tests/vm/README.md")
 TELEMETRY = "src/sextant/telemetry"

@@ -2,7 +2,7 @@
 # Unpack the wheel that `pip install .` builds into build/ci, so that PYTHONPATH=build/ci tests what users get.
 # The tests of installation and of virtual machines with the host's Debian find the same wheel in the cache.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 python=${1:?usage: unpack_compiled_form.sh PYTHON}
 wheel=$("$python" -m tests.support.wheels)

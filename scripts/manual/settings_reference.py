@@ -25,7 +25,7 @@ from sextant.telemetry.processors.resource_detection.config import NOT_IMPLEMENT
 
 HEAD = """# Settings without effect
 
-<!-- Made by scripts/generate_docs.py from the servers' own tables; `make docs` regenerates it. -->
+<!-- Made by scripts/manual/generate_docs.py from the servers' own tables; `make docs` regenerates it. -->
 
 A server that stands in for an original applies each flag and configuration key, refuses it, or has it on this page.
 

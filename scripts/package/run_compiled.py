@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Run a command on the compiled form of this checkout if one matches the sources, else on the sources.
 
-Usage: scripts/run_compiled.py COMMAND...
+Usage: scripts/package/run_compiled.py COMMAND...
 
 Each build is a copy of the package in build/compiled/DIGEST, named after the digest of its sources, so an edit is never
 hidden by an old build. A missing build is started in the background. SEXTANT_NATIVE=0 turns all this off.
@@ -20,7 +20,7 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 BUILDS = ROOT / "build" / "compiled"
 LOG = BUILDS / "build.log"
 AUTOGROUP = Path("/proc/self/autogroup")
@@ -51,7 +51,7 @@ def yield_to_other_work() -> None:
 
 def compiler_environment(folder: Path) -> str:
     """Install the compiler, which `make up` leaves out of its own environment. Return the Python that has it."""
-    installer = ROOT / "scripts" / "install_environment.py"
+    installer = ROOT / "scripts/install/install_environment.py"
     base_python = Path(sys.executable).resolve()
     subprocess.run([base_python, installer, folder, "compile"], check=True)
     return str(folder / "bin" / "python")

@@ -23,7 +23,7 @@ from sextant.api.featuregates import DISABLED_FIELDS
 from sextant.api.kinds import catalog
 from sextant.plan.changes._upgrade.removals import KNOWN_UP_TO, removed_in
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 DIFFS = Path("build/kubernetes")
 PREVIOUS = VERSIONS[-2]
 API = "io.k8s.api."

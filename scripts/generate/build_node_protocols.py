@@ -16,7 +16,7 @@ from kubefollow.upstream import downloaded, module_of
 
 from sextant.api._versions.release import RELEASE
 
-PACKAGE = Path(__file__).resolve().parent.parent / "src" / "sextant"
+PACKAGE = Path(__file__).resolve().parents[2] / "src" / "sextant"
 ASSETS = {
     "cri/api.z": (module_of("cri-api", RELEASE), "pkg/apis/runtime/v1/api.proto"),
     "node/plugins/kubelet.z": (

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Write what the docs take from the code: whole pages, and the blocks of scripts/doc_blocks inside pages.
+"""Write what the docs take from the code: whole pages, and the blocks of scripts/manual/doc_blocks inside pages.
 
-Usage: scripts/generate_docs.py [--check] [PAGE...]
+Usage: scripts/manual/generate_docs.py [--check] [PAGE...]
 With --check nothing is written, and an outdated page is an error. Without a PAGE, all are done.
 """
 
@@ -15,11 +15,11 @@ from settings_reference import settings_page
 
 from sextant.cluster.systems import BALANCER, ETCD_MEMBER, LISTENERS_OF_NODE, SYSTEMS
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 
 SYSTEMS_HEAD = """# Systems
 
-<!-- Made by scripts/generate_docs.py from cluster/systems.py; `make docs` regenerates it. -->
+<!-- Made by scripts/manual/generate_docs.py from cluster/systems.py; `make docs` regenerates it. -->
 
 `sextant up` starts these, one process each; `--only` and `--without` choose among all but the last three.
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Put the web pages' libraries, the dependencies in package.json, into the package.
 
-Usage: scripts/fetch_web_libraries.py
+Usage: scripts/package/fetch_web_libraries.py
 
 The build hook runs this, so it uses only the standard library. It downloads the archives in package-lock.json with the
 user's settings for npm, and checks their hashes. Each library becomes one ES module, so the pages need no bundler.
@@ -28,7 +28,7 @@ from http.client import HTTPException, HTTPResponse, InvalidURL
 from pathlib import Path
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / "src/sextant/wire/web/ui/lib"
 _PUBLIC_REGISTRY = "https://registry.npmjs.org"
 _STYLES = {"uplot": "dist/uPlot.min.css", "@xterm/xterm": "css/xterm.css"}

@@ -20,7 +20,7 @@ from sextant.cli._compose.link import docker
 from sextant.cli.main import cli
 from sextant.client.controller import Context, Operator, crd
 
-SOURCE = Path(__file__).resolve().parents[2] / "src/sextant"
+SOURCE = Path(__file__).resolve().parents[3] / "src/sextant"
 
 
 def compose_keys() -> str:

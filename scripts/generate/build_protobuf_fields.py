@@ -17,7 +17,7 @@ import sys
 import zlib
 from pathlib import Path
 
-ASSET = Path(__file__).resolve().parent.parent / "src/sextant/apimachinery/protobuf/fields.z"
+ASSET = Path(__file__).resolve().parents[2] / "src/sextant/apimachinery/protobuf/fields.z"
 PACKAGE = re.compile(r"^package ([\w.]+);", re.MULTILINE)
 MESSAGE = re.compile(r"^message (\w+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 PROTO_FIELD = re.compile(r"^  (optional |repeated |required )?(map<\w+, ?[\w.]+>|[\w.]+) (\w+) = (\d+);", re.MULTILINE)

@@ -5,7 +5,7 @@
 # A library needs the glibc that it was linked against, so the compiler and an old glibc come from conda-forge.
 # The Pythons do too: the headers of a distribution's Python lead to that distribution's glibc.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 python=${1:?usage: build_dist.sh PYTHON}
 versions=${SEXTANT_PYTHONS:-3.11 3.12 3.13 3.14}

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Install this checkout, editable and with the locked versions, into a virtual environment.
 
-Usage: scripts/install_environment.py FOLDER EXTRA
+Usage: scripts/install/install_environment.py FOLDER EXTRA
 
 uv installs several times as fast as pip, but reads none of pip's settings, so they are translated for it. pip installs
 instead if a setting has no translation, if uv cannot be had or fails, or with SEXTANT_INSTALLER=pip.
@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from importlib.util import find_spec
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 LOCK = "requirements.lock"
 OWN_UV = ROOT / "build" / "uv"
 PIP_SECTIONS = ("global", "install", ":env:")

@@ -64,7 +64,9 @@ class Source:
         folder = self.folder(module)
         paths = [path for path in sorted(folder.glob(pattern)) if not path.name.endswith("_test.go")]
         if not paths and not missing_ok:
-            raise SystemExit(f"{module_of(module, self.release)} has no {pattern}: correct it in scripts/kubefollow")
+            raise SystemExit(
+                f"{module_of(module, self.release)} has no {pattern}: correct it in {Path(__file__).parent}"
+            )
         return {str(path.relative_to(folder)): path for path in paths}
 
     @cached_property

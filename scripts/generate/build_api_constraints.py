@@ -26,7 +26,7 @@ from sextant.client.rest import RestClient, WriteOptions
 from sextant.foundation.jsonio import JSONObject
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
 
-ASSET = Path(__file__).resolve().parent.parent / "src" / "sextant" / "api" / "assets" / "constraints.json"
+ASSET = Path(__file__).resolve().parents[2] / "src" / "sextant" / "api" / "assets" / "constraints.json"
 # Admission answers for a Pod before validation does, so PodTemplate stands in; definitions have their own validation.
 NOT_PROBED = ("Pod", "CustomResourceDefinition")
 UNSUPPORTED = "NoSuchValue"

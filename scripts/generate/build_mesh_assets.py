@@ -1,9 +1,9 @@
 """Build the mesh's generated assets. The same inputs give the same bytes.
 
-    python scripts/build_mesh_assets.py envoy                  # needs the PyPI package xds-protos, in an environment of
-    its own
-    python scripts/build_mesh_assets.py definitions FILE...    # the CustomResourceDefinitions of Istio and the Gateway
-    API
+    # Needs the PyPI package xds-protos, in an environment of its own:
+    python scripts/generate/build_mesh_assets.py envoy
+    # From the CustomResourceDefinitions of Istio and the Gateway API:
+    python scripts/generate/build_mesh_assets.py definitions FILE...
 
 ``envoy.z`` has the message types of Envoy's configuration, ``definitions.z`` the definitions without their
 descriptions.
@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
-ASSETS = Path(__file__).resolve().parent.parent / "src" / "sextant" / "mesh" / "assets"
+ASSETS = Path(__file__).resolve().parents[2] / "src" / "sextant" / "mesh" / "assets"
 MODULES = (
     "envoy/config/**/v3/*_pb2.py",
     "envoy/extensions/**/v3*/*_pb2.py",

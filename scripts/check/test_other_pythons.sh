@@ -3,7 +3,7 @@
 # An interpreter comes from PATH, pyenv, uv or conda-forge. A version that none of them has is a failure.
 # TIER selects the tier, by default all.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 tested=${1:?usage: test_other_pythons.sh PYTHON [PYTEST_FLAG...]}
 shift
@@ -41,7 +41,7 @@ for version in $versions; do
   echo "== the unit tests on Python $version"
   python=$(find_python "$version") &&
     make -s PY="$python" VENV=".venv-$version" ".venv-$version/.stamp" &&
-    scripts/install_peers.sh ".venv-$version/bin/python" python-packages &&
+    scripts/install/install_peers.sh ".venv-$version/bin/python" python-packages &&
     make -s test PY="$python" VENV=".venv-$version" TIER="${TIER:-all}" PYTEST_FLAGS="tests/unit $*" ||
     failed+=("$version")
 done

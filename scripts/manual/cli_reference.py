@@ -15,7 +15,7 @@ from sextant.cli.main import EPILOG, GROUPS, cli
 
 HEAD = """# The command line
 
-<!-- Made by scripts/generate_docs.py from the commands themselves; `make docs` regenerates it. -->
+<!-- Made by scripts/manual/generate_docs.py from the commands themselves; `make docs` regenerates it. -->
 
 ```sh
 sextant --help               # the commands

@@ -16,7 +16,7 @@ from pathlib import Path
 from kubefollow.ported import PARTS
 from kubefollow.upstream import Source, latest_release, server_release
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 RELEASE_FILE = ROOT / "src/sextant/api/_versions/release.py"
 RELEASE_LINE = re.compile(r'^RELEASE = "(.*)"$', re.MULTILINE)
 RECORD = ROOT / "src/sextant/api/assets/versions.json"
@@ -61,8 +61,8 @@ def chosen_release(wanted: str, current: str, recorded: list[str]) -> str:
 
 
 def installed(group: str, missing: str) -> Path:
-    """Return the folder of a group of scripts/install_peers.sh, which installs it unless it is there."""
-    command = [str(ROOT / "scripts/install_peers.sh"), sys.executable, group]
+    """Return the folder of a group of scripts/install/install_peers.sh, which installs it unless it is there."""
+    command = [str(ROOT / "scripts/install/install_peers.sh"), sys.executable, group]
     if subprocess.run(command, check=False).returncode:
         raise SystemExit(f"missing input: {missing}")
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
@@ -94,13 +94,13 @@ def check_server(program: str, release: str) -> None:
 def generate(release: str, program: str, packages: Path) -> None:
     """Run the generators. Each may read what those before it have written."""
     steps = {
-        "build_api_assets.py": [],
-        "build_protobuf_fields.py": [str(Source(release).folder(name)) for name in PROTOBUF_MODULES],
-        "build_node_protocols.py": ["k8s.io/"],
-        "build_api_constraints.py": [program],
-        "build_version_assets.py": [program],
-        "generate_docs.py": [],
-        "list_kubernetes_decisions.py": [],
+        "generate/build_api_assets.py": [],
+        "generate/build_protobuf_fields.py": [str(Source(release).folder(name)) for name in PROTOBUF_MODULES],
+        "generate/build_node_protocols.py": ["k8s.io/"],
+        "generate/build_api_constraints.py": [program],
+        "generate/build_version_assets.py": [program],
+        "manual/generate_docs.py": [],
+        "generate/list_kubernetes_decisions.py": [],
     }
     environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT / "src"), str(packages)])}
     for script, arguments in steps.items():

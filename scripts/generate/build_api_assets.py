@@ -21,7 +21,7 @@ from typing import Any
 
 from sextant.api._versions.release import NEWEST
 
-ASSETS = Path(__file__).resolve().parent.parent / "src" / "sextant" / "api" / "assets"
+ASSETS = Path(__file__).resolve().parents[2] / "src" / "sextant" / "api" / "assets"
 REF = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 SERVED_BETAS = {("scheduling.k8s.io", "v1beta1", kind) for kind in ("PodGroup", "Workload")}

@@ -1,0 +1,1 @@
+"""The parts of scripts/generate/follow_kubernetes.py and of the generators that it runs."""

@@ -1,1 +1,0 @@
-"""The parts of scripts/follow_kubernetes.py and of the generators that it runs."""
