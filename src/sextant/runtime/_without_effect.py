@@ -38,7 +38,7 @@ KEYS = by_name(
         "of a handler's options, only runc's `BinaryName` is passed on": "runtimes.*.options io_type no_pivot",
         "how a container's OCI spec is made is not tunable": """
             pod_annotations container_annotations cgroup_writable disable_proc_mount
-            device_ownership_from_security_context ignore_image_defined_volumes
+            device_ownership_from_security_context
         """,
         "the runtime finds out what the host allows": "restrict_oom_score_adj disable_cgroup",
         "limits of huge pages are passed on only if they are above 0": """

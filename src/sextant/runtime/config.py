@@ -73,6 +73,8 @@ class RuntimeConfig:
     image_sharing: ImageSharing | None = None
     control_planes: Callable[[], ControlPlanes] | None = None
     """In a cluster of several machines, returns those to ask for an image that is named after a loopback port."""
+    ignores_image_volumes: bool = False
+    """Whether the ``VOLUME`` paths of a pod's images stay in the writable layer, and get no folders of their own."""
 
     @property
     def root(self) -> Path:

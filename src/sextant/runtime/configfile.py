@@ -110,6 +110,7 @@ def _configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
         cni_bin_dirs=_paths(take(cri, "cni.bin_dir", ""), *_texts(cri, "cni.bin_dirs")) or base.cni_bin_dirs,
         cdi_dirs=(_paths(*_texts(cri, "cdi_spec_dirs")) or base.cdi_dirs) if take(cri, "enable_cdi", True) else (),
         with_apparmor=not take(cri, "disable_apparmor", False),
+        ignores_image_volumes=take(cri, "ignore_image_defined_volumes", base.ignores_image_volumes),
         default_sysctls={name: value for name, value in base.default_sysctls.items() if name not in unset},
         plugins=plugins,
         disabled_plugins=disabled,

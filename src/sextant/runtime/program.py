@@ -91,6 +91,7 @@ def _document(config: RuntimeConfig) -> JSONObject:
     runtime = {
         "disable_apparmor": not config.with_apparmor,
         **{key: name in config.default_sysctls for key, name in SYSCTL_SWITCHES.items()},
+        "ignore_image_defined_volumes": config.ignores_image_volumes,
         "enable_cdi": bool(config.cdi_dirs),
         "cdi_spec_dirs": config.cdi_dirs,
         "cni": {"conf_dir": config.cni_conf_dir or "", "bin_dirs": config.cni_bin_dirs},

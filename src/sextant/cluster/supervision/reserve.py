@@ -84,7 +84,9 @@ def make_room(layout: Layout) -> None:
 
 def _remove_writable_layers(layout: Layout) -> None:
     from sextant.foundation.files import LockFile, LockHeldError
+    from sextant.foundation.trees import remove_tree
     from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, PINNED_OWNER, Snapshotter
+    from sextant.runtime.pods import _declared_volumes
     from sextant.runtime.pods._salvage import Salvage
 
     try:
@@ -95,6 +97,8 @@ def _remove_writable_layers(layout: Layout) -> None:
             for snapshot in snapshotter.all():
                 if snapshot.kind == "active" and not snapshot.key.startswith(spared):
                     snapshotter.remove(snapshot.key)
+            for folder in layout.runtime.glob(f"containers/*/{_declared_volumes.FOLDER}"):
+                remove_tree(folder)
     except OSError as error:
         if error.errno not in (errno.EACCES, errno.EPERM):
             raise

@@ -9,8 +9,10 @@ from typing import Any
 from sextant.foundation.cgroups import CgroupTree, Usage
 from sextant.foundation.clock import Clock
 from sextant.foundation.netns import link_counters
+from sextant.foundation.trees import tree_usage
 from sextant.runtime.cri import metrics
 from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.pods import _declared_volumes
 from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
 
 _LAYER_SECONDS = 60.0
@@ -92,6 +94,8 @@ class StatsService:
         has_drifted = any(abs(before - after) >= _LAYER_DRIFT for before, after in zip(free_then, free, strict=True))
         if (now - at >= _LAYER_SECONDS or has_drifted) and self._snapshotter.get(container.snapshot_key):
             size, inodes = self._snapshotter.usage(container.snapshot_key)
+            volume_size, volume_inodes = tree_usage(self._state.directory(container) / _declared_volumes.FOLDER)
+            size, inodes = size + volume_size, inodes + volume_inodes
             self._layers[container.id] = (now, size, inodes, free)
         return {
             "timestamp": self.now(),

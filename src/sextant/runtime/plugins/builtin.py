@@ -196,6 +196,7 @@ async def _pods(_: JSONObject, deps: Deps) -> Pods:
         handlers=deps["runtime"],
         state_dir=config.state_dir,
         cdi_dirs=config.cdi_dirs,
+        ignores_image_volumes=config.ignores_image_volumes,
     )
     containers.run_in(context.host)
     context.host.spawn(sandboxes.resume_stopped_monitors(), name="monitors")

@@ -41,6 +41,10 @@ class WritableLayers:
                 return self._images.get(other.image_id)
         return self._images.get(container.image_id)
 
+    def outlasts(self, container: Container) -> bool:
+        """Whether the files in a container's layer are kept or salvaged when the container is removed."""
+        return container.snapshot_key != container.id or self._salvage.is_asked_for(container)
+
     async def mount(self, container: Container, image: Image) -> Path:
         """Return the root file system of a new container."""
         key = container.snapshot_key

@@ -16,12 +16,13 @@ from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.scratch import scratch_directory
-from sextant.foundation.trees import remove_tree
+from sextant.foundation.trees import remove_path, remove_tree
 from sextant.runtime.config import STATE_DIR
 from sextant.runtime.errors import CRIError, FailedPreconditionError, InternalError, InvalidArgumentError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
+from sextant.runtime.pods import _declared_volumes
 from sextant.runtime.pods._direct_streams import DirectStreams
 from sextant.runtime.pods._docker_sockets import DockerSockets
 from sextant.runtime.pods._single_owner import claim_places
@@ -70,6 +71,7 @@ class ContainerService:
         handlers: Mapping[str, Runc] | None = None,
         state_dir: Path = STATE_DIR,
         cdi_dirs: Sequence[Path] = (),
+        ignores_image_volumes: bool = False,
     ) -> None:
         self._state = state
         self._sandboxes = sandboxes
@@ -83,6 +85,7 @@ class ContainerService:
         self._layers = WritableLayers(state, images, snapshotter, self.user_mounts)
         self.docker_sockets = DockerSockets(state)
         self._cdi_dirs = cdi_dirs
+        self._ignores_image_volumes = ignores_image_volumes
         self._cgroups = cgroups
         self._clamps = clamps
         self._default_parent = default_cgroup_parent
@@ -193,12 +196,20 @@ class ContainerService:
         await self.docker_sockets.add(sandbox, spec, rootfs)
         spec = self.handler(container).adapt(spec)
         is_frozen = spec["root"] == {"path": str(rootfs), "readonly": True}
+        # Docker's engine makes volumes of its own, and a WebAssembly handler has another root.
+        declared = list(process.get("Volumes") or ()) if not hooks and spec["root"]["path"] == str(rootfs) else []
+        stay_in_layer = self._ignores_image_volumes or self._layers.outlasts(container)
+        folders = []
+        if declared and not stay_in_layer:
+            folders = await asyncio.to_thread(_declared_volumes.make_volumes, bundle, rootfs, declared, spec["mounts"])
+            spec["mounts"][:0] = folders
         maps = id_maps(sandbox.config)
         if id_maps(container.config) not in (None, maps):
             raise InvalidArgumentError("user namespace config for sandbox is different from container")
         if maps:
             volumes = [mount for mount in container.config.get("mounts") or () if not mount.get("image")]
             mapped = [volume["containerPath"] for volume in volumes if volume.get("uidMappings")]
+            mapped += [folder["destination"] for folder in folders]
             mapped += {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} - {
                 volume["containerPath"] for volume in volumes
             }
@@ -211,7 +222,7 @@ class ContainerService:
                 mapped,
                 container.snapshot_key,
             )
-        if is_frozen and not hooks and (declared := process.get("Volumes")):
+        if declared and stay_in_layer and is_frozen:
             spec["mounts"][:0] = writable_volumes(Path(spec["root"]["path"]), declared, maps.root if maps else (0, 0))
         (bundle / "config.json").write_bytes(orjson.dumps(spec))
 
@@ -553,6 +564,7 @@ class ContainerService:
             self.user_mounts.release(container.id)
             await self._layers.release(container)
             await asyncio.to_thread(self._volumes.remove, container.id)
+            await asyncio.to_thread(remove_path, self._state.directory(container) / _declared_volumes.FOLDER)
             self._discard(container)
         self._state.publish("CONTAINER_DELETED_EVENT", container, self._now())
 
