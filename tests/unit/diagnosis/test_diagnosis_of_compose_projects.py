@@ -106,7 +106,11 @@ MYSQL = {"MYSQL_USER": "app", "MYSQL_PASSWORD": "one", "MYSQL_ROOT_PASSWORD": "t
 SOURCES = {"Dockerfile": "", "package.json": "{}"}
 JOINED = [obj("Namespace", "shop", metadata={"namespace": "", "labels": {f"{NETWORK_LABEL}infra": SHARED_NETWORK}})]
 ELSEWHERE = "postgres://app:other@pg:5432/shop"
+SETCAP = "unable to set CAP_SETFCAP effective capability: Operation not permitted"
 BROKEN = {
+    "dns: needs the capability SETFCAP": {"dns": fails(SETCAP, "ERROR: cannot run as non-root", volumes=[".:/etc/a"])},
+    "box: needs the capability MKNOD": {"box": fails("mknod: /dev/net/tun: Operation not permitted", volumes=[".:/a"])},
+    "dns: code 1: unable to set CAP_SETFCAP": {"dns": fails(SETCAP, volumes=[".:/etc/a:ro"])},
     "web: nor on the network infra": {"web": uses(ELSEWHERE, "Error: getaddrinfo ENOTFOUND pg"), "extra": JOINED},
     "web: code 1: Error: pg:5432 timed out": {"web": uses(ELSEWHERE, "Error: pg:5432 timed out"), "extra": JOINED},
     "web: code 1: Error: pg:5432 refused": {"web": uses(ELSEWHERE, "Error: pg:5432 refused")},

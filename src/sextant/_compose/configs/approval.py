@@ -18,6 +18,7 @@ from sextant._project.errors import DevError
 from sextant._project.workloads.mount_rules import create_folder
 from sextant.api._project_names import resource_name
 from sextant.foundation.jsonio import JSONObject
+from sextant.runtime.spec._restricted_capabilities import may_need_more
 
 if TYPE_CHECKING:  # they take longer to load than a container takes to start
     from sextant._project.trust.approval import Approver, Trust
@@ -28,6 +29,8 @@ def approve_unasked(plan: ProjectPlan, keys: Collection[str], engine: Engine, ow
     """Do what ``approve`` does and return True, if the services ``keys`` want nothing beyond their project."""
     services = [plan.services[key] for key in keys if key in plan.services]
     if any(service.privileges or any(_foreign_volumes(service, engine, owners)) for service in services):
+        return False
+    if any(map(_is_hindered_by_mount, services)):
         return False
     for service in services:
         _refuse_disguised_host_network(service, plan, engine)
@@ -56,6 +59,7 @@ def approve(
     import asyncio
 
     from sextant._project.trust.approval import Approver
+    from sextant._project.trust.writable_mounts import approve_container
 
     place, keys = plan.place, [key for key in keys if key in plan.services]
     approver = Approver(trust, plan.definition.directory, f"{server} {place.namespace}", place.data_directory, progress)
@@ -82,6 +86,10 @@ def approve(
         if foreign := list(_foreign_volumes(service, engine, owners)):
             concerns.append(_concern(service, foreign))
     asyncio.run(approver.decide(concerns))
+    for service in filter(_is_hindered_by_mount, services):
+        wanted = _concern(service, service.privileges).obj["spec"], service.extension["Mounts"]
+        for warning in asyncio.run(approve_container(approver, service.key, wanted, service.extension)):
+            progress(f"warning: {warning}")
     for service in services:
         _admit(service)
     return plan
@@ -94,6 +102,17 @@ def _unanswered(plan: ProjectPlan, keys: Collection[str], answered: Collection[P
         if unanswered := [one for one in optional if one not in answered]:
             return unanswered
     return []
+
+
+def _is_hindered_by_mount(service: ServicePlan) -> bool:
+    """Whether a service asks for capabilities, and may write a folder of the machine."""
+    host_config, folders = service.host_config, service.extension["Mounts"]
+    binds = (text.split(":") for text in host_config.get("Binds", ()))
+    writable = {target for _, target, options in binds if not options.startswith("ro")}
+    writable |= {mount["Target"] for mount in host_config.get("Mounts", ()) if not mount.get("ReadOnly")}
+    borrows = any(not text.endswith(":ro") for text in host_config.get("VolumesFrom", ()))
+    writes = any(borrows or target in writable for target in folders)
+    return writes and may_need_more(host_config.get("CapAdd", ()), is_privileged="Privileged" in host_config)
 
 
 def _admit(service: ServicePlan) -> None:

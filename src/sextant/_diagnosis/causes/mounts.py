@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.apps import App, Mount, apps
 from sextant._diagnosis.calls import command_line
-from sextant._diagnosis.causes import earlier_runs, storage
+from sextant._diagnosis.causes import earlier_runs, restrictions, storage
 from sextant._diagnosis.causes.commands import has_base_image
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.rules.failures import MISSING, Failure, explain
@@ -37,7 +37,7 @@ _SYSTEM_TOOL = r"\b(bash|curl|wget|git|nc|make|python3?|psql|yarn|pnpm|npm|node)
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     absences = (_never_written, _in_subfolder, _absent_file, _empty_sources, _lost_upload, _stale_volume)
     causes = (_folder_for_file, _script, storage.wrong_owner, _packages, *absences, _unshared_scripts, _access)
-    yield from explain(snapshot, *causes, *storage.CAUSES, earlier_runs.run_file)
+    yield from explain(snapshot, restrictions.lacking_approval, *causes, *storage.CAUSES, earlier_runs.run_file)
     yield from storage.quiet_denials(snapshot)
 
 

@@ -11,6 +11,7 @@ from sextant._docker.model.extension import ContainerExtension
 from sextant._docker.model.mounts import BindOptions, Mount, clean_path
 from sextant._docker.store.service import ContainerStore
 from sextant._docker.volumes import host_paths
+from sextant.api.docker_annotations import UNRESTRICTED_FOLDERS
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.pods import _owners
 from sextant.runtime.pods._docker_sockets import attach_socket
@@ -83,7 +84,8 @@ class Binds:
         ]
         spec["mounts"] = [mount for mount in spec["mounts"] if mount not in sockets]
         shared = [mount for mount in own if within(container.extension, mount["destination"]) and _holds_files(mount)]
-        if any("ro" not in mount["options"] for mount in shared):
+        annotations = container.extension.pod_annotations if container.extension else {}
+        if any("ro" not in mount["options"] for mount in shared) and annotations.get(UNRESTRICTED_FOLDERS) != "true":
             shared_folders.restrict(
                 spec,
                 has_seccomp=self._clamps.has_seccomp,

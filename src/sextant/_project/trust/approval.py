@@ -47,6 +47,8 @@ class Approver:
         self._approved: set[str] = set()
         self._answers: dict[str, bool] = {}
         self._asking = asyncio.Lock()
+        self.has_asked = False
+        """Whether the user has been asked about a concern in this run, and has said yes."""
 
     async def permits(self, action: str) -> bool:
         """Whether the project's build code may do something, such as ``log in with your SSH agent``.
@@ -81,6 +83,7 @@ class Approver:
         self._progress(f"warning: {concern}")
         if is_granted := await self.trust.confirm("This can give the project control of this machine. Allow it?"):
             self.remember(concern)
+            self.has_asked = True
         return is_granted
 
     def has_approved(self, concern: Concern) -> bool:
@@ -121,6 +124,7 @@ class Approver:
             raise DevError(f"nothing is applied, for lack of an approval of {names}")
         else:
             self._record(pending)
+            self.has_asked = True
 
     def remember(self, concern: Concern) -> None:
         """Record an approval of what the user has made."""

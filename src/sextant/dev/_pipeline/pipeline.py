@@ -55,6 +55,7 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant._project.sources.watching import Snapshot
 from sextant._project.trust.approval import Approver
 from sextant._project.trust.review import review
+from sextant._project.trust.writable_mounts import approve_workloads, restrict_workloads
 from sextant._project.workloads.completion import follow_claims, for_review
 from sextant._project.workloads.required_mounts import require_mounts
 from sextant.addons.instrumentation.distributions import JAVA
@@ -291,7 +292,10 @@ class Pipeline:
         if not last or last.project.objects != release.project.objects:
             secrets = self.target.layout.root, Path.home() / ".ssh"
             compose, is_strict = release.project.contents.compose, self.options.trust.is_strict
+            translated = [obj for obj in release.project.objects if any(obj is own for own in compose.objects)]
+            restrict_workloads(translated)
             await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
+            self._warn_once(await approve_workloads(self._approver, translated))
         if self.target.is_local:  # before the build, and again with what the images add
             await check_node_support(self.client, release.project.objects, self.target.layout)
 

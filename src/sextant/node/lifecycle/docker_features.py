@@ -8,7 +8,7 @@ import orjson
 
 from sextant.api import docker_annotations
 from sextant.cri._ulimits import ULIMITS
-from sextant.cri.annotations import FILLED_MOUNTS, KEPT_LAYER, SHARED_MOUNTS
+from sextant.cri.annotations import FILLED_MOUNTS, KEPT_LAYER, SHARED_MOUNTS, UNRESTRICTED_MOUNTS
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.volumes.claims import read_only_claims
 from sextant.node.volumes.sources import VolumeSourceError
@@ -73,6 +73,8 @@ def request_features(
         return
     if owners := {_container_path(mount): _owner(volumes[mount["name"]]) for mount in _shared_mounts(pod, container)}:
         config["annotations"][SHARED_MOUNTS] = orjson.dumps(owners).decode()
+        if docker_annotations.annotation(pod, docker_annotations.UNRESTRICTED_FOLDERS) == "true":
+            config["annotations"][UNRESTRICTED_MOUNTS] = "true"
     user = docker_annotations.annotation(pod, docker_annotations.USER)
     if user and context.get("runAsUser") is None and container in pod["spec"]["containers"]:
         config["linux"]["securityContext"]["runAsUsername"] = user

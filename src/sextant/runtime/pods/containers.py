@@ -11,7 +11,14 @@ from typing import Any
 
 import orjson
 
-from sextant.cri.annotations import DIRECT_STREAMS, FILLED_MOUNTS, SHARED_MOUNTS, TERMINATION_LOG, log_limits
+from sextant.cri.annotations import (
+    DIRECT_STREAMS,
+    FILLED_MOUNTS,
+    SHARED_MOUNTS,
+    TERMINATION_LOG,
+    UNRESTRICTED_MOUNTS,
+    log_limits,
+)
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -236,7 +243,8 @@ class ContainerService:
             async with self._filling.hold(mount["source"]):
                 await asyncio.to_thread(fill_volume, Path(mount["source"]), rootfs, mount["destination"])
         owners = orjson.loads(annotations.get(SHARED_MOUNTS) or "{}")
-        if any(mount["destination"] in owners and "rw" in mount["options"] for mount in spec["mounts"]):
+        writes = any(mount["destination"] in owners and "rw" in mount["options"] for mount in spec["mounts"])
+        if writes and annotations.get(UNRESTRICTED_MOUNTS) != "true":
             shared_folders.restrict(spec, has_seccomp=self._clamps.has_seccomp)
         # Without root no mount can be idmapped, and the container's root is the folder's owner already.
         if owners and not (self._clamps.is_rootless or id_maps(sandbox.config)):

@@ -13,10 +13,10 @@ from collections.abc import Sequence
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.spec import seccomp
+from sextant.runtime.spec._restricted_capabilities import WITHHELD
 
 FOREIGN_IDS = range(0x7FFE0000, 0x7FFF0000)
 """The range that systemd reserves for the files of other systems' users."""
-_DROPPED_CAPABILITIES = ("CAP_MKNOD", "CAP_SETFCAP")
 _MODE_ARGUMENT = {"chmod": 1, "fchmod": 1, "fchmodat": 2, "fchmodat2": 2, "creat": 1, "mknod": 1, "mknodat": 2}
 _FLAGS_ARGUMENT = {"open": 1, "openat": 2}
 _CREATING_FLAGS = (0o100, 0o20000000)  # O_CREAT and __O_TMPFILE. Without them, musl leaves garbage in the mode
@@ -51,8 +51,7 @@ def restrict(spec: JSONObject, *, has_seccomp: bool, stores_root: bool = False, 
     process = spec["process"]
     default = seccomp.default_profile(process["capabilities"]["bounding"])
     process["capabilities"] = {
-        kind: [name for name in names if name not in _DROPPED_CAPABILITIES]
-        for kind, names in process["capabilities"].items()
+        kind: [name for name in names if name not in WITHHELD] for kind, names in process["capabilities"].items()
     }
     if spec["linux"].get("seccomp") == default:
         spec["linux"]["seccomp"]["syscalls"] = _narrowed(default["syscalls"], hidden) + absences

@@ -1,0 +1,58 @@
+"""The approval that gives a service with a writable bind mount its capabilities back."""
+
+import pytest
+
+from sextant._project.trust.approval import Trust
+from sextant.api.docker_annotations import UNRESTRICTED_FOLDERS
+from tests.unit.compose.test_compose_configs import Project
+
+WRITES = "volumes: ['./etc:/etc/a']"
+ASKS = f"cap_add: [NET_ADMIN], {WRITES}"
+
+
+def is_unrestricted(project, text, trust):
+    body = project.create(text, trust=trust)
+    return body["Sextant"].get("PodAnnotations") == {UNRESTRICTED_FOLDERS: "true"}
+
+
+def terminal(*answers):
+    """Return a user who gives these answers. One more question is an error."""
+    left = list(answers)
+
+    async def confirm(_question):
+        return left.pop(0)
+
+    return Trust(confirm=confirm)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (ASKS, True),
+        (f"privileged: true, {WRITES}", True),
+        (f"cap_add: [SETFCAP], {WRITES}", True),
+        (f"cap_add: [CHOWN], {WRITES}", False),
+        (WRITES, False),
+        ("cap_add: [NET_ADMIN], volumes: ['./etc:/etc/a:ro']", False),
+    ],
+)
+def test_yes_approves_only_a_service_that_asks_for_capabilities(tmp_path, text, expected):
+    assert is_unrestricted(Project(tmp_path), text, Trust(approves_all=True)) == expected
+
+
+def test_without_a_terminal_the_service_starts_restricted_and_the_rule_is_named(tmp_path):
+    project = Project(tmp_path)
+    assert not is_unrestricted(project, ASKS, Trust())
+    assert "service a: a writable bind mount takes away SETFCAP, MKNOD" in project.said[-1]
+
+
+@pytest.mark.parametrize("answer", [True, False])
+def test_the_question_follows_another_and_is_not_repeated(tmp_path, answer):
+    project = Project(tmp_path)
+    assert is_unrestricted(project, ASKS, terminal(True, answer)) == answer
+    assert is_unrestricted(project, ASKS, terminal()) == answer
+    assert not is_unrestricted(project, f"{ASKS}, user: other", Trust()), "the service has changed"
+
+
+def test_a_service_that_needs_no_other_approval_starts_without_a_question(tmp_path):
+    assert not is_unrestricted(Project(tmp_path), f"cap_add: [SETFCAP], {WRITES}", terminal())
