@@ -7,8 +7,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch
-from sextant.metrics.model.storage import Refusal, Sample
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.fanout import Storage
 from sextant.prometheus._columns.columns import (
     HistogramColumns,
@@ -20,7 +20,7 @@ from sextant.prometheus.model.labels import Labels
 _MOST_KNOWN: Final = 1_000_000
 
 
-class ZeroingStorage:
+class ZeroingStorage(Appendable):
     """A storage wrapper that inserts a zero sample at each counter's created timestamp.
 
     The underlying storage rejects a zero that arrives out of order. As in Prometheus, a stored zero is passed on to
@@ -37,15 +37,6 @@ class ZeroingStorage:
 
     def target(self, labels: Labels) -> TargetSink:
         return _ZeroingTarget(self._storage.target(labels), self)
-
-    def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        ordered = [point for sample in samples for point in (*self._zero_before(sample), sample)]
-        given = set(map(id, samples))
-        refused = self._append_noting(ordered, [point for point in ordered if id(point) not in given])
-        return [refusal for refusal in refused if id(refusal[0]) in given]
-
-    def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        return self.append_batch(samples).refused(samples)
 
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
         self._added = []
@@ -71,17 +62,11 @@ class ZeroingStorage:
 
     def append_zeros(self, samples: Iterable[Sample]) -> None:
         zeros = [zero for sample in samples for zero in self._zero_before(sample)]
-        self._append_noting(zeros, zeros)
+        refused = {id(zero) for zero, _ in self._storage.append(zeros)}
+        self._added = [zero for zero in zeros if id(zero) not in refused and zero.time > self.started_at]
 
     def added(self) -> Sequence[Sample]:
         return self._added
-
-    def _append_noting(self, samples: Sequence[Sample], zeros: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        """Append ``samples``, and note those of the ``zeros`` among them that are to be passed on."""
-        refused = self._storage.append(samples)
-        gone = {id(sample) for sample, _ in refused}
-        self._added = [zero for zero in zeros if id(zero) not in gone and zero.time > self.started_at]
-        return refused
 
     def has_seen(self, series: Labels, start: int) -> bool:
         return self._starts.get(series) == start

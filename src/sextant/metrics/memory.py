@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
+from sextant.metrics.model.keyed import Appendable
 from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.core.counter_resets import continues
@@ -27,7 +28,7 @@ class _Series:
         return first < len(self.times) and self.times[first] <= end
 
 
-class MemoryStorage:
+class MemoryStorage(Appendable):
     """In-memory storage that rejects out-of-order samples. Not thread-safe."""
 
     has_series_order = False

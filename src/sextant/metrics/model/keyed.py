@@ -1,18 +1,28 @@
-"""The batch of received samples, as columns. Its labels need not be decoded again for each sample."""
+"""The write interface of a storage, ``Appendable``, and the batch of samples that it takes.
+
+A batch holds columns, and names each sample's series by a key. A storage can thus look a known series up without
+decoding its labels.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.model._label_keys import sort_key
+from sextant.metrics.model.storage import Refusal, Sample
 from sextant.prometheus._columns.columns import NO_EXEMPLARS, NO_HISTOGRAMS, ExemplarColumns, HistogramColumns
 from sextant.prometheus._columns.keys import decode_key, encode_key
 from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
+
+
+def local_key(labels: Labels) -> bytes:
+    """Return a key for labels that this process has made. It differs from every key of remote write."""
+    return b"(" + sort_key(labels).encode(errors="surrogatepass")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,22 +40,41 @@ class KeyedSamples:
     holds_labels: bool = False
     """Whether the caller keeps the label objects, so that a storage can share them at no cost."""
     histograms: HistogramColumns = field(default_factory=lambda: NO_HISTOGRAMS)
-    """Valid native histograms. ``values`` is ignored at their places."""
+    """Native histograms. ``values`` is ignored at their places."""
     exemplars: ExemplarColumns = field(default_factory=lambda: NO_EXEMPLARS)
     start_times: NDArray[np.int64] | None = None
     """The start timestamp of each sample. 0 means unknown."""
     metadata: Mapping[str, Metadata] = field(default_factory=dict)
     """Metadata by metric family, which the receiver passes to ``Appendable.set_metadata``."""
+    needs_validation: bool = False
+    """Whether some ``histograms`` may be invalid. The decoders of requests leave invalid ones out."""
 
     @classmethod
     def of(cls, samples: Sequence[Sample]) -> "KeyedSamples":
+        """Return valid samples as a remote write request would bring them."""
+        return cls._with_keys(samples, [encode_key(sample.labels) for sample in samples], decode_key)
+
+    @classmethod
+    def of_objects(cls, samples: Sequence[Sample]) -> "KeyedSamples":
+        """Return samples that were made in this process, such as alerts, and that nothing has validated."""
+        keys = {labels: local_key(labels) for labels in {sample.labels for sample in samples}}
+        by_key = {key: labels for labels, key in keys.items()}
+        batch = cls._with_keys(samples, [keys[sample.labels] for sample in samples], by_key.__getitem__)
+        return replace(batch, needs_validation=True) if batch.histograms else batch
+
+    @classmethod
+    def _with_keys(
+        cls, samples: Sequence[Sample], keys: list[bytes], labels_of: Callable[[bytes], Labels]
+    ) -> "KeyedSamples":
+        exemplars = {at: sample.exemplars for at, sample in enumerate(samples) if sample.exemplars}
         histograms = {at: sample.value for at, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
         return cls(
-            [encode_key(sample.labels) for sample in samples],
+            keys,
             np.array([sample.time for sample in samples], np.int64),
             np.array([0.0 if at in histograms else sample.value for at, sample in enumerate(samples)], np.float64),
+            labels_of,
             histograms=HistogramColumns.of(histograms),
-            exemplars=ExemplarColumns.of({at: sample.exemplars for at, sample in enumerate(samples)}),
+            exemplars=ExemplarColumns.of(exemplars),
             start_times=np.array([sample.start_time for sample in samples], np.int64),
         )
 
@@ -82,22 +111,6 @@ class KeyedSamples:
         return [self.sample(place) for place in range(len(self.keys))]
 
 
-@runtime_checkable
-class KeyedAppendable(Protocol):
-    """A storage with a fast path for ``KeyedSamples``."""
-
-    def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        """Append samples as ``Appendable.append`` does. If ``labels_of`` raises an exception, nothing is appended."""
-        ...
-
-
-def append_keyed(storage: Appendable, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-    """Append samples to any storage, by its fast path if it has one, and return the rejected ones."""
-    if isinstance(storage, KeyedAppendable):
-        return storage.append_keyed(samples)
-    return storage.append(samples.decoded())
-
-
 @dataclass(frozen=True, slots=True)
 class AppendOutcome:
     """What a storage made of a batch."""
@@ -113,22 +126,41 @@ class AppendOutcome:
         return [(samples.sample(place), reason) for place, reason in self.refusals.items()]
 
 
-@runtime_checkable
-class BatchAppendable(Protocol):
-    """A storage that takes ``KeyedSamples`` and answers without an object for each rejected sample."""
+class Appendable(Protocol):
+    """The write interface for rules, remote write and OTLP, used on the event loop's thread.
+
+    A storage implements ``append_batch`` and inherits ``append``. One that keeps ``Sample`` objects anyway, as
+    ``MemoryStorage`` does, may do it the other way round. Scrapes write through ``prometheus.model.batch.Sink``.
+    """
 
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
-        """Append samples as ``KeyedAppendable.append_keyed`` does."""
-        ...
+        """Append samples of any series, and tell which were rejected. An exact duplicate is not an error.
+
+        If ``samples.labels_of`` raises an exception, nothing is appended.
+
+        Raises:
+            OSError: the WAL write failed; nothing was appended.
+
+        """
+        decoded = samples.decoded()
+        refused = self.append(decoded)
+        places = {id(sample): place for place, sample in enumerate(decoded)}
+        # A storage that rewrites samples returns other objects. Those are counted as the first samples of the batch.
+        refusals = {places.get(id(sample), number): reason for number, (sample, reason) in enumerate(refused)}
+        return AppendOutcome(refusals, samples.exemplars)
+
+    def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
+        """Append ``Sample`` objects as one batch, and return the rejected ones with the reason."""
+        if not samples:
+            return []
+        outcome = self.append_batch(KeyedSamples.of_objects(samples))
+        return [(samples[place], reason) for place, reason in sorted(outcome.refusals.items())]
+
+    def set_metadata(self, metric: str, metadata: Metadata) -> None: ...
 
 
 def append_batch(storage: Appendable, samples: KeyedSamples) -> AppendOutcome:
-    """Append a batch to any storage, as columns if it takes them."""
-    if isinstance(storage, BatchAppendable):
+    """Append a batch to any storage, also to a user's own that has only ``append`` and inherits nothing."""
+    if hasattr(storage, "append_batch"):
         return storage.append_batch(samples)
-    decoded = samples.decoded()
-    refused = storage.append(decoded)
-    places = {id(sample): place for place, sample in enumerate(decoded)}
-    # A storage that rewrites samples returns other objects. Those are counted as the first samples of the batch.
-    refusals = {places.get(id(sample), number): reason for number, (sample, reason) in enumerate(refused)}
-    return AppendOutcome(refusals, samples.exemplars)
+    return Appendable.append_batch(storage, samples)

@@ -1,4 +1,4 @@
-"""The storage interfaces, ``Queryable`` and ``Appendable``. Times are Unix milliseconds."""
+"""The read interface of a storage, ``Queryable``, and single samples. Times are Unix milliseconds."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Protocol
 
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup
-from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
@@ -99,21 +99,3 @@ class Refusal(StrEnum):
     HISTOGRAM = "invalid native histogram"
     SUPERSEDED = "sample is not newer than another one of the same append"
     """Prometheus drops such a sample only when it commits, so its sender gets no error."""
-
-
-class Appendable(Protocol):
-    """The write interface for rules, remote write and OTLP, used on the event loop's thread.
-
-    Scrapes write through ``prometheus.model.batch.Sink`` instead.
-    """
-
-    def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        """Append samples of any series and return the rejected ones. An exact duplicate is not an error.
-
-        Raises:
-            OSError: the WAL write failed; nothing was appended.
-
-        """
-        ...
-
-    def set_metadata(self, metric: str, metadata: Metadata) -> None: ...

@@ -6,8 +6,8 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
-from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch, append_keyed
-from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.storage import Sample
 from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, Sink, TargetSink
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
@@ -47,7 +47,7 @@ class AddingStorage(Protocol):
         ...
 
 
-class FanoutStorage:
+class FanoutStorage(Appendable):
     """A storage wrapper that implements ``Sink`` and ``Appendable``, and notifies listeners of what is stored."""
 
     def __init__(self, storage: Storage) -> None:
@@ -57,19 +57,6 @@ class FanoutStorage:
 
     def target(self, labels: Labels) -> TargetSink:
         return _HeardTarget(self._storage.target(labels), labels, self.listeners, self._added)
-
-    def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        refused = self._storage.append(samples)
-        if self.listeners and samples:
-            gone = {id(sample) for sample, _ in refused}
-            taken = [sample for sample in samples if id(sample) not in gone] if gone else samples
-            taken = [*added, *taken] if (added := self._added()) else taken
-            for listener in self.listeners:
-                listener.hear_samples(taken)
-        return refused
-
-    def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        return self.append_batch(samples).refused(samples) if self.listeners else append_keyed(self._storage, samples)
 
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
         outcome = append_batch(self._storage, samples)

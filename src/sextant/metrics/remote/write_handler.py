@@ -12,8 +12,8 @@ import numpy as np
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.clock import Clock
-from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch
-from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request, shown
 from sextant.metrics.remote.compression import LARGEST_BODY, BodyError, unpack
 from sextant.metrics.tsdb.core.histogram_validation import is_valid

@@ -5,8 +5,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from sextant.metrics.model.keyed import Appendable
 from sextant.metrics.model.samples import STALE
-from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.promql import ParseError, QueryCanceledError, QueryError
 from sextant.metrics.promql.evaluation.limit_ratio import hash_labels
 from sextant.metrics.rules.alerts import Notify

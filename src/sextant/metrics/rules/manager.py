@@ -11,7 +11,8 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.instruments import Meter
 from sextant.foundation.tasks import TaskSet
 from sextant.metrics._summary import Summary
-from sextant.metrics.model.storage import Appendable, Queryable
+from sextant.metrics.model.keyed import Appendable
+from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql import Engine, Expr, Limits, QueryError, ValueType
 from sextant.metrics.promql.evaluation.plan import Times
 from sextant.metrics.querycost import Budget

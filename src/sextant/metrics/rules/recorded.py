@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from sextant.metrics.model._label_keys import recorded, sort_key
-from sextant.metrics.model.keyed import KeyedSamples, append_keyed
-from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.model._label_keys import recorded
+from sextant.metrics.model.keyed import Appendable, KeyedSamples, append_batch, local_key
+from sextant.metrics.model.storage import Refusal, Sample
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -34,7 +34,7 @@ class RecordedSeries:
                 by_key[key] = self.by_key[key]
             else:
                 output = recorded(labels, own_names, own_pairs)
-                key = b"(" + sort_key(output).encode(errors="surrogatepass")  # unlike any key of remote write
+                key = local_key(output)
                 by_key[key] = output
             keys.append(key)
         return RecordedSeries(inputs, keys, by_key, set(by_key.values()))
@@ -61,4 +61,4 @@ class RecordedSamples:
             return storage.append(self.decoded())
         times, values = np.full(len(self), self.time), np.array(self.values, np.float64)
         keyed = KeyedSamples(self.series.keys, times, values, self.series.by_key.__getitem__, holds_labels=True)
-        return append_keyed(storage, keyed)
+        return append_batch(storage, keyed).refused(keyed)

@@ -1,36 +1,35 @@
 """The appender for individual samples, used by rules, remote write and OTLP."""
 
-from collections.abc import Sequence
+from dataclasses import replace
 
-from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.model.storage import Refusal, Sample
+import numpy as np
+
+from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples
+from sextant.metrics.model.storage import Refusal
 from sextant.metrics.tsdb.core.histogram_validation import is_valid
 from sextant.metrics.tsdb.writer import Writer
-from sextant.prometheus.model.histogram import Histogram
 
 
-def append(writer: Writer, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-    """Validate and append samples to the TSDB, and return the rejected ones with the reason.
+def append_batch(writer: Writer, samples: KeyedSamples) -> AppendOutcome:
+    """Append samples to the TSDB. This implements ``Appendable.append_batch``."""
+    if samples.needs_validation:
+        invalid = [place for place, histogram in samples.histograms.items() if not is_valid(histogram)]
+        if invalid:
+            return _append_except(writer, samples, invalid)
+    refs = writer.register_keys(samples.keys, samples.labels_of, keeps_objects=samples.holds_labels)
+    refusals = writer.add_samples(refs, samples.times, samples.values, samples.histograms)
+    if not samples.exemplars:
+        return AppendOutcome(refusals, samples.exemplars)
+    keys = samples.encoded_labels(samples.exemplars.places.tolist())
+    return replace(writer.add_exemplar_columns(keys, samples.exemplars), refusals=refusals)
 
-    This implements ``metrics.model.storage.Appendable``.
-    """
-    invalid = [
-        (sample, Refusal.HISTOGRAM)
-        for sample in samples
-        if isinstance(sample.value, Histogram) and not is_valid(sample.value)
-    ]
-    if invalid:
-        writer.refused[Refusal.HISTOGRAM] += len(invalid)
-        invalid_ids = {id(sample) for sample, _ in invalid}
-        return invalid + append(writer, [sample for sample in samples if id(sample) not in invalid_ids])
-    if not samples:
-        return []
-    series_indexes = {labels: index for index, labels in enumerate(dict.fromkeys(sample.labels for sample in samples))}
-    refs = writer.register(list(series_indexes))[[series_indexes[sample.labels] for sample in samples]]
-    histograms = {index: sample.value for index, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
-    values = [ABSENT if isinstance(sample.value, Histogram) else sample.value for sample in samples]
-    refusals = writer.add_samples(refs, [sample.time for sample in samples], values, histograms)
-    for sample in samples:
-        if sample.exemplars:
-            writer.add_exemplars(sample.labels, sample.exemplars)
-    return [(samples[index], reason) for index, reason in sorted(refusals.items())]
+
+def _append_except(writer: Writer, samples: KeyedSamples, invalid: list[int]) -> AppendOutcome:
+    """Reject the histograms at the indexes ``invalid`` without creating their series, and append the rest."""
+    writer.refused[Refusal.HISTOGRAM] += len(invalid)
+    valid = np.delete(np.arange(len(samples.keys)), invalid)
+    outcome = append_batch(writer, replace(samples.subset(valid), needs_validation=False))
+    refusals = dict.fromkeys(invalid, Refusal.HISTOGRAM)
+    refusals.update((valid.item(place), reason) for place, reason in outcome.refusals.items())
+    late_exemplars = [valid.item(place) for place in outcome.late_exemplars]
+    return AppendOutcome(refusals, outcome.new_exemplars.moved(valid), late_exemplars)

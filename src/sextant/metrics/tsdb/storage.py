@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from secrets import token_hex
@@ -13,9 +12,8 @@ from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.foundation.memory import trim_heap
-from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples
-from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.tsdb.appender import append
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples
+from sextant.metrics.tsdb.appender import append_batch
 from sextant.metrics.tsdb.compaction import Compactor
 from sextant.metrics.tsdb.core.cardinality import Cardinality, cardinality
 from sextant.metrics.tsdb.core.errors import Corruption, StoppedError
@@ -44,7 +42,7 @@ MAX_DAMAGES: Final = 1000
 """Maximum number of corruption reports kept. Further ones are only logged."""
 
 
-class Storage(Querier):
+class Storage(Querier, Appendable):
     """The TSDB. Implements ``prometheus.model.batch.Sink``, ``Appendable`` and ``Queryable``.
 
     Samples are written on the event loop's thread; queries may come from any thread.
@@ -242,19 +240,8 @@ class Storage(Querier):
     def target(self, labels: Labels) -> TargetSink:
         return ScrapeAppender(self._writer, labels)
 
-    def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        return append(self._writer, samples)
-
-    def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        return self.append_batch(samples).refused(samples)
-
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
-        refs = self._writer.register_keys(samples.keys, samples.labels_of, keeps_objects=samples.holds_labels)
-        refusals = self._writer.add_samples(refs, samples.times, samples.values, samples.histograms)
-        if not samples.exemplars:
-            return AppendOutcome(refusals, samples.exemplars)
-        keys = samples.encoded_labels(samples.exemplars.places.tolist())
-        return replace(self._writer.add_exemplar_columns(keys, samples.exemplars), refusals=refusals)
+        return append_batch(self._writer, samples)
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._writer.set_metadata(metric, metadata)

@@ -28,8 +28,8 @@ from sextant.prometheus._columns.columns import (
     ExemplarColumns,
     HistogramColumns,
 )
-from sextant.prometheus._columns.keys import decode_key, decode_keys, encode_key
-from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus._columns.keys import decode_key, decode_keys
+from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -333,9 +333,6 @@ class Writer:
             deleted_refs = refs[ends == last]
             self._write(records.deletion_record(deleted_refs, start, last))
             self.head.delete(deleted_refs, start, last)
-
-    def add_exemplars(self, series: Labels, exemplars: Sequence[Exemplar]) -> None:
-        self.add_exemplar_columns([encode_key(series)] * len(exemplars), ExemplarColumns.of({0: exemplars}))
 
     def add_exemplar_columns(self, keys: list[bytes], exemplars: ExemplarColumns) -> AppendOutcome:
         """Append those exemplars that are new. ``keys`` has the encoded labels of each one's series."""

@@ -185,3 +185,12 @@ async def test_samples_that_arrived_out_of_order_are_queued_in_order():
     (part,) = queue._shards.take(100).parts
     await queue.stop(0)
     assert part.samples.decoded() == samples[::-1]
+
+
+async def test_an_invalid_histogram_moves_no_other_samples_refusal_or_exemplar(storage):
+    invalid = Sample(Y, NOW, replace(HISTOGRAM, count=-1.0))
+    samples = [invalid, Sample(X, NOW, 1.0, 0, (exemplar(NOW),)), Sample(X, NOW, 2.0)]
+    outcome = FanoutStorage(storage).append_batch(KeyedSamples.of_objects(samples))
+    assert outcome.refusals == {0: Refusal.HISTOGRAM, 2: Refusal.SUPERSEDED}
+    assert outcome.new_exemplars == {1: (exemplar(NOW),)}
+    assert storage.series([], 0, NOW) == [X]

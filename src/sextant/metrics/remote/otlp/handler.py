@@ -13,7 +13,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 
 from sextant.foundation.clock import Clock
 from sextant.metrics.config.sections import Otlp
-from sextant.metrics.model.storage import Appendable
+from sextant.metrics.model.keyed import Appendable
 from sextant.metrics.remote.compression import LARGEST_BODY
 from sextant.metrics.remote.otlp.translator import LARGEST_TRANSLATION, Translator
 from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
