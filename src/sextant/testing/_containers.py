@@ -23,6 +23,7 @@ from sextant.cluster.bundled import parts
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.cri._logs.files import rotated_files
 from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation._reporting import CommandError, report_warning
 from sextant.foundation._secrets import mask_secrets
@@ -30,7 +31,6 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.foundation.programs import find_program
 from sextant.images._blob_cache import CACHE_LINK
-from sextant.node.logs.reader import rotated_files
 from sextant.testing._placeholder_pods import run_placeholder_pods, write_placeholder_image
 from sextant.testing.control_client import REAL_CLUSTER_MARK
 from sextant.testing.environment import CONTROL_VARIABLE, command_environment

@@ -16,6 +16,7 @@ from sextant._docker.files.changes import ADDED, DELETED, MODIFIED, compare
 from sextant._docker.files.compression import decompressed
 from sextant._docker.streams import logs
 from sextant._docker.streams.clients import copy_input, parse_detach_keys
+from sextant.cri._logs import files
 from sextant.foundation.clock import SystemClock
 from sextant.runtime.monitor.log import STDOUT, Log
 
@@ -29,7 +30,7 @@ async def texts(batches):
 
 
 async def test_tail_across_pieces_and_rotated_files(tmp_path, monkeypatch):
-    monkeypatch.setattr(logs, "_PIECE_BYTES", 150)
+    monkeypatch.setattr(files, "_READ_BYTES", 150)
     source = random.Random(1)
     lines = [b"%d%b\n" % (number, b" " * source.randrange(80)) for number in range(16)]
     with contextlib.closing(Log(str(tmp_path / "log"), 400, 99)) as log:

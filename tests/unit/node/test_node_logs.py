@@ -9,11 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.cri._logs.files import LogReader, rotated_files
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.node.cleanup.sweep import Sweeper
 from sextant.node.cri import POD_UID, CRIError
 from sextant.node.kubeletconfig import KubeletConfiguration
-from sextant.node.logs.reader import Follower, LogOptions, log_files, rotated_files, stream_log, tail_text
+from sextant.node.logs.reader import LogOptions, log_files, stream_log, tail_text
 from sextant.node.logs.rotation import MAX_BYTES, LogRotator
 from sextant.runtime.monitor.log import STDOUT, Log
 
@@ -103,7 +104,7 @@ def test_a_tail_is_the_end_of_the_whole(
 def test_a_slow_follower_loses_nothing_over_many_rotations(tmp_path: Path) -> None:
     path = tmp_path / "0.log"
     path.write_text(line("0"))
-    follower = Follower(path)
+    follower = LogReader(path, is_following=True)
     assert len(follower.read()) == 1
     for rotation in range(3):
         with path.open("a") as file:
@@ -115,18 +116,20 @@ def test_a_slow_follower_loses_nothing_over_many_rotations(tmp_path: Path) -> No
             packed = aside.with_name(f"{aside.name}.gz")
             packed.write_bytes(gzip.compress(aside.read_bytes()))
             aside.unlink()
-    texts = [one.split(b" ", 3)[3].decode() for one in follower.drain()]
+    texts = [one.split(b" ", 3)[3].decode() for lines in iter(follower.read, []) for one in lines]
+    follower.close()
     assert texts == ["late 0", "new 0", "late 1", "new 1", "late 2", "new 2"]
 
 
 def test_a_line_that_is_not_whole_yet_waits(tmp_path: Path) -> None:
     path = tmp_path / "0.log"
     path.write_text("2026 stdout F ha")
-    follower = Follower(path)
+    follower = LogReader(path, is_following=True)
     assert follower.read() == []
     with path.open("a") as file:
         file.write("lf\n")
     assert follower.read() == [b"2026 stdout F half"]
+    follower.close()
 
 
 async def test_following_ends_with_the_container(tmp_path: Path) -> None:

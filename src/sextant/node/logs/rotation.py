@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from sextant.cri._logs.files import rotated_files
 from sextant.foundation.clock import Clock
 from sextant.node.cri import CRIError
-from sextant.node.logs.reader import rotated_files
 
 MAX_BYTES = 10 * 1024 * 1024
 MAX_FILES = 5

@@ -6,6 +6,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from sextant.cri._logs.entries import PARTIAL, parse_entry
 from sextant.foundation._loglines.levels import WARN
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry import pod_output
@@ -68,17 +69,20 @@ class Stream:
         """Take lines of the form ``TIME stdout|stderr F|P TEXT``. Others, as a full disk leaves them, are skipped."""
         last_stamp, time = b"", 0
         for line in lines:
-            parts = line.split(b" ", 3)
-            channel = self._channels.get(parts[1]) if len(parts) == 4 else None
+            entry = parse_entry(line)
+            if entry is None:
+                continue
+            stamp, stream, tag, part = entry
+            channel = self._channels.get(stream)
             if channel is None:
                 continue
-            if parts[0] != last_stamp:
+            if stamp != last_stamp:
                 try:
-                    time, last_stamp = parse_time(parts[0]), parts[0]
+                    time, last_stamp = parse_time(stamp), stamp
                 except ValueError:
                     continue
-            text = channel.partial + parts[3] if channel.partial else parts[3]
-            if parts[2] == b"P" and len(text) < MAX_CHARACTERS:
+            text = channel.partial + part if channel.partial else part
+            if tag == PARTIAL and len(text) < MAX_CHARACTERS:
                 channel.partial, channel.partial_time = text, time
             else:
                 channel.partial = b""
