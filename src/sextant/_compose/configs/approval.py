@@ -14,8 +14,8 @@ from sextant._compose import labels
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Privilege, ProjectPlan, ServicePlan, Unasked
 from sextant._compose.engine.client import Engine, ignoring
+from sextant._project.containers.mount_rules import create_folder
 from sextant._project.errors import DevError
-from sextant._project.workloads.mount_rules import create_folder
 from sextant.api._project_names import resource_name
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.spec._restricted_capabilities import may_need_more

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from sextant._compose.configs.draft import Draft
 from sextant._compose.configs.mounts import is_mounted, plan_bind
+from sextant._project.containers import mount_rules as rules
 from sextant._project.sources.boundary import OutsideProjectError
-from sextant._project.workloads import mount_rules as rules
 from sextant.foundation.jsonio import JSONObject
 
 IGNORED = ("driver", "driver_opts", "labels", "template_driver")

@@ -1,4 +1,4 @@
-"""A service's volumes, bind mounts and tmpfs mounts. What it may mount is in ``_project.workloads.mount_rules``."""
+"""A service's volumes, bind mounts and tmpfs mounts. What it may mount is in ``_project.containers.mount_rules``."""
 
 import os
 import posixpath
@@ -13,8 +13,8 @@ from sextant._compose.configs.draft import Draft, ignored, lookup
 from sextant._compose.configs.keys import Table, translate
 from sextant._compose.configs.plans import Unasked, VolumePlan, digest
 from sextant._docker.model.resources import nonzero
+from sextant._project.containers import mount_rules as rules
 from sextant._project.sources.boundary import OutsideProjectError
-from sextant._project.workloads import mount_rules as rules
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import EXTERNAL_ANNOTATION, HOME_LABEL, PROJECT_LABEL, VOLUME_ANNOTATION
 from sextant.foundation.jsonio import JSONObject

@@ -12,7 +12,7 @@ from sextant._compose.configs.draft import Draft
 from sextant._docker.errors import DockerError
 from sextant._docker.model import logs, resources, restarts
 from sextant._docker.model.signals import parse_signal
-from sextant._project.workloads.settings import restart_policy
+from sextant._project.containers.protections import restart_policy
 
 _ARCHITECTURES = {"x86_64": "amd64|x86_64", "aarch64": "arm64|aarch64"}
 _DEFAULTS = {

@@ -11,9 +11,9 @@ from sextant._compose.configs.plans import Unasked
 from sextant._compose.configs.process import refusal_of
 from sextant._docker.model import security
 from sextant._docker.model.pod import ulimit_text
+from sextant._project.containers import protections
+from sextant._project.containers.mount_rules import read_mounted_file
 from sextant._project.errors import DevError
-from sextant._project.workloads import settings
-from sextant._project.workloads.mount_rules import read_mounted_file
 from sextant.apiserver.podsecurity.standards import SAFE_SYSCTLS
 from sextant.cri._ulimits import parse_ulimits
 from sextant.cri.sysctls import dotted
@@ -45,8 +45,8 @@ _RUNTIME_ANNOTATIONS = (
 
 def plan_security(draft: Draft) -> None:
     """Plan these keys, once the network mode is known."""
-    if lacking := list(settings.impossible_protections(draft.plan.entry, draft.document)):
-        raise DevError(settings.describe_unprotected(draft.plan.key, lacking))
+    if lacking := list(protections.impossible_protections(draft.plan.entry, draft.document)):
+        raise DevError(protections.describe_unprotected(draft.plan.key, lacking))
     _plan_privileges(draft)
     for key in ("cgroup", "ipc", "pid", "uts"):
         if mode := draft.get(key):
@@ -108,7 +108,7 @@ def plan_namespace(draft: Draft, key: str, mode: str) -> None:
 
 
 def _plan_option(draft: Draft, text: str) -> None:
-    match settings.split_security_option(text):
+    match protections.split_security_option(text):
         case "systempaths", "unconfined":
             if draft.asks("security_opt", text):
                 draft.host_config.update(MaskedPaths=[], ReadonlyPaths=[])
@@ -122,7 +122,7 @@ def _plan_option(draft: Draft, text: str) -> None:
             profile = _read_profile(draft, path)
             draft.asks("security_opt", text, Unasked.GRANTED)
             draft.append("SecurityOpt", f"seccomp={profile}")
-        case "apparmor", _ if settings.has_apparmor():
+        case "apparmor", _ if protections.has_apparmor():
             draft.asks("security_opt", text, Unasked.GRANTED)
             draft.append("SecurityOpt", text)
         case "apparmor", _:
@@ -167,7 +167,7 @@ def _plan_sysctls(draft: Draft) -> None:
 
 def _plan_ulimits(draft: Draft) -> None:
     for name, value in sorted(draft.get("ulimits", {}).items()):
-        key, entry = f"ulimits.{name}", settings.ulimit(name, value)
+        key, entry = f"ulimits.{name}", protections.ulimit(name, value)
         try:
             [limit] = parse_ulimits(ulimit_text(entry))
         except ValueError as error:

@@ -7,8 +7,8 @@ import json
 import re
 from pathlib import Path
 
+from sextant._project.containers.mount_rules import VIEW_NOTE, allowed_engine_socket, is_replaced_socket
 from sextant._project.sources.boundary import Boundary
-from sextant._project.workloads.mount_rules import VIEW_NOTE, allowed_engine_socket, is_replaced_socket
 from sextant._project.workloads.network import Ports
 from sextant._project.workloads.service import Service, list_in_annotation
 from sextant.api.docker_annotations import DOCKER_VIEW, annotation

@@ -7,7 +7,7 @@ The same goes for a namespace that has joined one of its networks. There, a stra
 
 from collections.abc import Iterable, Iterator
 
-from sextant._project.workloads import settings
+from sextant._project.containers import protections
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import ONE_OFF_LABEL, resource_name
 from sextant.api.docker_annotations import BEST_EFFORT, NETWORK_LABEL, SHARED_NETWORK
@@ -74,17 +74,17 @@ def internal_policy(project: str) -> JSONObject:
 def refusal_of_workload(document: JSONMapping, key: str) -> str:
     """Return why a service must not run as a workload, or "" if it may."""
     service = document["services"][key]
-    if lacking := list(settings.impossible_protections(service, document)):
-        return settings.describe_unprotected(key, lacking)
+    if lacking := list(protections.impossible_protections(service, document)):
+        return protections.describe_unprotected(key, lacking)
     if _has_guarded_network(service, document):
         lacking.append(f"network_mode {service['network_mode']}")
     for text in service.get("security_opt", ()):
-        kind, profile = settings.split_security_option(text)
-        is_enforced = kind == "seccomp" or (kind == "apparmor" and settings.has_apparmor())
+        kind, profile = protections.split_security_option(text)
+        is_enforced = kind == "seccomp" or (kind == "apparmor" and protections.has_apparmor())
         if is_enforced and profile not in ("unconfined", "docker-default"):
             lacking.append(f"security_opt {text}")
     remedy = "a Deployment cannot have that, but the containers of 'sextant compose up' can, after a 'down'"
-    return f"{settings.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
+    return f"{protections.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
 
 
 def _has_guarded_network(service: JSONMapping, document: JSONMapping) -> bool:

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 
 from sextant._docker.model import restarts
+from sextant._project.containers.protections import restart_policy
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.workloads.service import Service
-from sextant._project.workloads.settings import restart_policy
 from sextant._project.workloads.volumes import keep_one_writer
 from sextant.api import docker_annotations
 from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION

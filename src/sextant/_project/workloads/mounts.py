@@ -10,11 +10,11 @@ from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
 from sextant._project.compose_file.syntax import byte_size
+from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.mount_rules import MAX_FILE_BYTES
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.workloads import docker_view, volumes
-from sextant._project.workloads import mount_rules as rules
-from sextant._project.workloads.mount_rules import MAX_FILE_BYTES
 from sextant._project.workloads.service import Service, fill_from_image, list_in_annotation, take, unread_keys
 from sextant.api import docker_annotations
 from sextant.api._projects import VOLUME_ANNOTATION

@@ -3,8 +3,8 @@
 import math
 
 from sextant._docker.model import pod
+from sextant._project.containers.protections import ulimit
 from sextant._project.workloads.service import Service
-from sextant._project.workloads.settings import ulimit
 from sextant.apiserver.podsecurity.standards import SAFE_SYSCTLS
 from sextant.foundation.go.durations import parse_seconds
 from sextant.foundation.jsonio import JSONObject

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
+from sextant._project.containers.mount_rules import create_folder, refuse_missing
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
-from sextant._project.workloads.mount_rules import create_folder, refuse_missing
 from sextant._project.workloads.mounts import Mounter
 from sextant._project.workloads.service import Service
 from sextant._project.workloads.translation import Translation
