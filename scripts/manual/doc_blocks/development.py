@@ -13,7 +13,7 @@ import msgspec
 import yaml
 
 from doc_blocks import names, table
-from sextant._compose.configs.keys import IGNORED_BY_REASON
+from sextant._project.compose_file.schema import SERVICE_KEYS
 from sextant.addons.inference.config import Source, Stage
 from sextant.apimachinery.admission import Review, admission_rule
 from sextant.cli._compose.link import docker
@@ -24,7 +24,11 @@ SOURCE = Path(__file__).resolve().parents[3] / "src/sextant"
 
 
 def compose_keys() -> str:
-    rows = [(names(sorted(keys.split())), reason) for reason, keys in IGNORED_BY_REASON.items()]
+    by_reason: dict[str, list[str]] = {}
+    for key, row in SERVICE_KEYS.items():
+        if row.ignored:
+            by_reason.setdefault(row.ignored, []).append(key)
+    rows = [(names(sorted(keys)), reason) for reason, keys in by_reason.items()]
     return table(["Ignored with a warning", "Reason"], rows)
 
 

@@ -71,8 +71,8 @@ def _part(whole: Translation, names: set[str]) -> Translation:
             return meta.name(obj) in volumes
         return not pod_template(obj) or meta.name(obj) in names
 
-    lenders = {lender for obj in chosen for lender in whole.deferred[meta.name(obj)].lenders}
-    deferred = {name: one for name, one in whole.deferred.items() if name in names | lenders}
+    volumes_from = {name for obj in chosen for name in whole.deferred[meta.name(obj)].volumes_from}
+    deferred = {name: one for name, one in whole.deferred.items() if name in names | volumes_from}
     built = {whole.deferred[meta.name(obj)].source for obj in chosen}
     sources = [source for source in whole.sources if source.name in built]
     return replace(whole, sources=sources, objects=list(filter(is_needed, whole.objects)), deferred=deferred)

@@ -3,6 +3,7 @@
 The two tools do not import each other. A project goes through this package from top to bottom:
 
 ``compose_file``, ``sources``  read the folder
+``containers``                 translates each service into Docker's model
 ``workloads``, ``manifests``   make Kubernetes objects of it, without a cluster
 ``trust``                      asks the user about what reaches beyond the project
 ``builds``                     makes the images

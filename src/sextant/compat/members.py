@@ -10,6 +10,8 @@ Python has no hook for an unknown keyword, so these few rows are applied when th
 RENAMED_MEMBERS: dict[str, str] = {
     "sextant._diagnosis.signatures:Signature(is_lasting)": "warns_while_running",
     "sextant._diagnosis.signatures:Signature.is_lasting": "warns_while_running",
+    "sextant._project.workloads.translation:ImageDependentSettings(lenders)": "volumes_from",
+    "sextant._project.workloads.translation:ImageDependentSettings.lenders": "volumes_from",
     "sextant.apimachinery.cel.cost_bound:least_cost(maker)": "compiler",
     "sextant.apiserver._dialer:Dialer(is_everything)": "refuses_all",
     "sextant.apiserver._dialer:Dialer.is_everything": "refuses_all",

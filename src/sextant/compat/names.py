@@ -8,6 +8,8 @@ RENAMED: dict[str, str] = {
     "sextant._diagnosis.calls:LOOKUP_FAILURE": "sextant._diagnosis.network_errors:LOOKUP_FAILURE",
     "sextant._diagnosis.changes:recent_changes": "sextant.compat._diagnosis:recent_changes",
     "sextant._diagnosis.pods:template_of": "sextant.api._workloads.templates:template_of",
+    "sextant._project.workloads.translation:Deferred": "sextant._project.workloads.translation:ImageDependentSettings",
+    "sextant._project.workloads.volumes:lenders_of": "sextant._project.workloads.volumes:volumes_from",
     "sextant.addons.admissionpolicy.controller:Policies": "PolicyController",
     "sextant.addons.inference.frames:Deliver": "sextant.compat.inference:Deliver",
     "sextant.addons.inference.kserve.controller:InferenceServices": "InferenceServiceController",

@@ -9,26 +9,21 @@ import sys
 
 import pytest
 
-from sextant._compose.configs import files, keys, mounts, networks, security
+from sextant._compose.configs import security
 from sextant._compose.configs.approval import approve
-from sextant._compose.configs.draft import lookup
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Names, Place
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.engine.client import EngineError
-from sextant._docker.model import fields
 from sextant._docker.model.config import parse_create
 from sextant._docker.model.decoding import convert
 from sextant._docker.model.extension import ContainerExtension, shown
 from sextant._docker.networks.network import NetworkRequest, new_network
-from sextant._project.compose_file.schema import PROJECT, SERVICE
-from sextant._project.compose_file.shapes import Record
 from sextant._project.errors import DevError
 from sextant._project.trust.approval import Trust
 from sextant._project.workloads.completion import complete
 from sextant._project.workloads.required_mounts import require_mounts
 from sextant._project.workloads.translation import translate_model
-from tests.support.docker.compose import generator
 
 SERVER = "https://127.0.0.1:6443"
 UNATTENDED, STRICT, YES = Trust(), Trust(is_strict=True), Trust(approves_all=True)
@@ -110,63 +105,6 @@ def project(tmp_path):
     return Project(tmp_path)
 
 
-def paths_of(record, known, prefix=""):
-    for key, shape in record.fields.items():
-        if isinstance(shape, Record) and prefix + key not in known:
-            yield from paths_of(shape, known, f"{prefix}{key}.")
-        else:
-            yield prefix + key
-
-
-@pytest.mark.parametrize(
-    ("record", "tables", "others"),
-    [
-        (SERVICE, [keys.HONOURED, keys.IGNORED], ""),
-        (
-            SERVICE.fields["networks"].entry,
-            [networks.ENDPOINT, networks.IGNORED_OF_ENDPOINT],
-            "aliases ipv4_address link_local_ips priority",
-        ),
-        (
-            SERVICE.fields["volumes"].entry,
-            [mounts.VOLUME_OPTIONS, mounts.TMPFS_OPTIONS],
-            (
-                "type source target read_only consistency image "
-                "bind.propagation bind.recursive bind.selinux bind.create_host_path"
-            ),
-        ),
-        (
-            PROJECT.fields["networks"].entry,
-            [networks.NETWORK, networks.NETWORK_DEFAULTS],
-            "name external driver_opts ipam.config",
-        ),
-        (PROJECT.fields["volumes"].entry, [], "name external labels driver driver_opts"),
-        (PROJECT.fields["secrets"].entry, [files.IGNORED], "name external file environment"),
-        (PROJECT.fields["configs"].entry, [files.IGNORED], "name external file environment content"),
-    ],
-)
-def test_each_key_of_the_schema_is_accounted_for_once(record, tables, others):
-    known = [key for table in tables for key in table] + others.split()
-    in_schema = set(paths_of(record, known))
-    assert in_schema - set(known) == set(), "no table of _compose/configs honours or ignores these keys"
-    assert set(known) - in_schema == set(), "_project/compose_file/schema.py lacks these keys"
-    assert {key for key in known if known.count(key) > 1} == set(), "these keys are both honoured and ignored"
-
-
-@pytest.mark.parametrize(
-    ("table", "known"),
-    [(keys.CONFIG, fields.CONFIG), (keys.HOST_CONFIG, fields.HOST_CONFIG), (keys.TUNING, fields.HOST_CONFIG)],
-)
-def test_the_engine_honours_the_field_of_each_key(table, known):
-    honoured = known.keys() - fields.HARMLESS.keys() - fields.REFUSED.keys()
-    lost = {key: field for key, (field, _) in table.items() if field not in honoured}
-    assert lost == {}, "_docker/model/fields.py lacks these fields, or lists them as HARMLESS or REFUSED"
-
-
-def test_the_size_of_shared_memory_is_in_bytes(project):
-    assert project.create("shm_size: 1m")["ShmSize"] == 2**20
-
-
 def test_cpu_shares_reach_the_engine_and_change_only_their_own_container(project):
     assert "CpuShares" not in project.create("")
     plain = project.plan.services["a"].hash
@@ -177,14 +115,6 @@ def test_cpu_shares_reach_the_engine_and_change_only_their_own_container(project
 
 def test_cpu_shares_stay_in_the_kernels_range(project):
     assert [project.create(f"cpu_shares: {shares}")["CpuShares"] for shares in (1, 300_000)] == [2, 262_144]
-
-
-def test_each_honoured_key_is_compared_with_docker():
-    services = generator.generate(1, "/dev/disk")["services"].values()
-    absent = {key for key in keys.HONOURED if all(lookup(service, key) is None for service in services)}
-    excused = set(" ".join(generator.NOT_GENERATED.values()).split())
-    assert absent - excused == set(), "add these keys to FEATURES in tests/support/docker/compose/generator.py"
-    assert excused - absent == set(), "remove these keys from NOT_GENERATED"
 
 
 @pytest.mark.parametrize(

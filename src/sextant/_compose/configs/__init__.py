@@ -1,5 +1,6 @@
-"""Translates a Compose project into the Engine API's create bodies. Upstream counterpart: Compose's ``create.go``.
+"""Makes the Engine API's create bodies for a Compose project. Upstream counterpart: Compose's ``create.go``.
 
-``planning`` is the entry, and ``keys`` says what becomes of each key. An unchanged ``up`` plans too, so only
-``approval`` may import asyncio or the rest of ``dev``.
+A service's keys are already in Docker's model (``_project.containers.model``). This package fits that model to the
+machine and to the user's approvals, and ``planning`` is its entry. An unchanged ``up`` plans too, so only ``approval``
+may import asyncio.
 """

@@ -1,4 +1,9 @@
-"""A service while it is planned, and what can become of a key: it is left out, needs approval, or stops the service."""
+"""A service while it is planned.
+
+Its plan begins with every field of Docker's model, so a field that no step knows reaches the engine as it is. A step
+takes out the fields that it must check, and puts back what may stay. It leaves a setting out with a warning (``drop``),
+notes that it needs an approval (``asks``), or stops the service (``fail``).
+"""
 
 from collections.abc import Callable, Collection
 from functools import cached_property
@@ -6,16 +11,8 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from sextant._compose.configs.plans import Dropped, Privilege, ServicePlan, Unasked
+from sextant._project.containers.model import translate_service
 from sextant._project.errors import DevError
-from sextant.foundation.jsonio import JSONMapping
-
-
-def lookup(entry: JSONMapping, path: str) -> Any:
-    """Return the value at a dotted path, or None."""
-    value: Any = entry
-    for key in path.split("."):
-        value = (value or {}).get(key)
-    return value
 
 
 def ignored(key: str, value: object, reason: str) -> Dropped:
@@ -29,7 +26,10 @@ class Draft:
 
     def __init__(self, plan: ServicePlan, withheld: Collection[Privilege], other: Callable[[str], "Draft"]) -> None:
         self.plan, self.other, self._withheld = plan, other, withheld
-        self.config, self.host_config = plan.config, plan.host_config
+        self.model = translate_service(plan.definition.services.get(plan.key, {}))
+        """What the service asks for. Unlike the plan, it does not change."""
+        self.config = plan.config = dict(self.model.get("Config", {}))
+        self.host_config = plan.host_config = dict(self.model.get("HostConfig", {}))
         self.document, self.boundary = plan.definition.model.document, plan.definition.boundary
         self.missing_mounts: list[str] = []
         self.writes_project = False
@@ -42,9 +42,16 @@ class Draft:
         paths = self.plan.place.data_directory, Path.home() / ".ssh"
         return any(path.resolve().is_relative_to(self.boundary.root) for path in paths)
 
-    def get(self, path: str, default: Any = None) -> Any:
-        value = lookup(self.plan.entry, path)
-        return default if value is None else value
+    def take(self, path: str, default: Any = None) -> Any:
+        """Remove a field such as ``HostConfig.CapAdd`` from the plan, and return what the service asks for."""
+        part, name = path.split(".")
+        document = self.config if part == "Config" else self.host_config
+        document.pop(name, None)
+        return self.model.get(path, default)
+
+    def key_of(self, path: str) -> str:
+        """Return the key that has set a field."""
+        return self.model.keys_of(path)[-1]
 
     def append(self, field: str, value: object) -> None:
         self.host_config.setdefault(field, []).append(value)
@@ -60,7 +67,7 @@ class Draft:
 
     def asks(self, key: str, value: str = "", unasked: Unasked = Unasked.LEFT_OUT) -> bool:
         """Note a setting that needs approval, and return whether it stays in the plan."""
-        if self.get("privileged"):  # that approval covers all others
+        if self.model.get("HostConfig.Privileged"):  # that approval covers all others
             unasked = Unasked.GRANTED
         privilege = Privilege(self.plan.key, key, value, unasked)
         if privilege in self._withheld:

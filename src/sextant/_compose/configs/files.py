@@ -14,6 +14,7 @@ from pathlib import Path
 from sextant._compose.configs.draft import Draft
 from sextant._compose.configs.mounts import is_mounted, plan_bind
 from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.model import FILE_FIELDS, Fields, file_target
 from sextant._project.sources.boundary import OutsideProjectError
 from sextant.foundation.jsonio import JSONObject
 
@@ -22,12 +23,11 @@ IGNORED = ("driver", "driver_opts", "labels", "template_driver")
 
 def plan_files(draft: Draft) -> None:
     by_target = {}
-    for kind, folder in (("configs", "/"), ("secrets", "/run/secrets")):
-        for entry in draft.get(kind, ()):
-            target = posixpath.join(folder, entry.get("target", entry["source"]))
-            by_target[posixpath.normpath(target)] = kind, entry
-    for target, (kind, entry) in by_target.items():
-        key = entry["source"]
+    for kind in ("configs", "secrets"):
+        for file in draft.model.get(FILE_FIELDS[kind], ()):
+            by_target[posixpath.normpath(file_target(kind, file))] = kind, file
+    for target, (kind, file) in by_target.items():
+        key = file.get("Name")
         definition = draft.document[kind][key]
         for name in filter(definition.get, IGNORED):
             draft.drop(f"{kind}.{key}.{name}", "", "only Swarm reads it")
@@ -36,10 +36,11 @@ def plan_files(draft: Draft) -> None:
         elif is_mounted(draft, target):
             draft.warn(kind, target, f"ignoring the {kind[:-1]} {key}, as another mount is at {target}")
         elif "file" in definition:
-            _plan_file(draft, kind, entry, Path(definition["file"]), target)
+            _plan_file(draft, kind, file, Path(definition["file"]), target)
         else:
             content = _content(draft, f'{kind[:-1]} "{definition["name"]}"', definition)
-            _add_copy(draft, entry, target, content, rules.READABLE, is_writable=not draft.get("read_only"))
+            is_writable = not draft.model.get("HostConfig.ReadonlyRootfs")
+            _add_copy(draft, file, target, content, rules.READABLE, is_writable=is_writable)
 
 
 def _content(draft: Draft, subject: str, definition: JSONObject) -> bytes:
@@ -51,36 +52,37 @@ def _content(draft: Draft, subject: str, definition: JSONObject) -> bytes:
     return os.fsencode(variables[name])
 
 
-def _plan_file(draft: Draft, kind: str, entry: JSONObject, path: Path, target: str) -> None:
+def _plan_file(draft: Draft, kind: str, file: Fields, path: Path, target: str) -> None:
     try:
         path = draft.boundary.check(path, "the path").resolve()
     except OutsideProjectError as error:
-        draft.warn(kind, target, f"ignoring the {kind[:-1]} {entry['source']}: {error}")
+        draft.warn(kind, target, f"ignoring the {kind[:-1]} {file.get('Name')}: {error}")
         return
-    own_keys = sorted(entry.keys() & {"uid", "gid", "mode"})
+    own_keys = [*file.keys_of("GID"), *file.keys_of("Mode"), *file.keys_of("UID")]
     if path.is_dir():
         for key in own_keys:
-            draft.drop(f"{kind}.{key}", entry[key], f"{path} is a folder")
-        plan_bind(draft, {"type": "bind", "source": str(path), "target": target, "read_only": True})
+            draft.drop(f"{kind}.{key}", file.entry[key], f"{path} is a folder")
+        plan_bind(draft, {"Type": "bind", "Source": str(path), "Target": target, "ReadOnly": True})
         return
     content = rules.read_mounted_file(path, draft.boundary)
-    if own_keys or not path.stat().st_mode & stat.S_IROTH or draft.holds_credentials:
-        _add_copy(draft, entry, target, content, rules.mode_of(path), is_writable=False)
+    is_private = not path.stat().st_mode & stat.S_IROTH
+    if own_keys or is_private or draft.holds_credentials:
+        _add_copy(draft, file, target, content, rules.mode_of(path), is_writable=False)
         return
     draft.file_digests.append(hashlib.sha256(content).hexdigest())
     draft.append("Mounts", {"Type": "bind", "Source": str(path), "Target": target, "ReadOnly": True})
     draft.plan.extension["Mounts"][target] = {"Within": str(rules.mount_root(path, draft.boundary))}
 
 
-def _add_copy(draft: Draft, entry: JSONObject, target: str, content: bytes, mode: int, *, is_writable: bool) -> None:
-    file = {
+def _add_copy(draft: Draft, file: Fields, target: str, content: bytes, mode: int, *, is_writable: bool) -> None:
+    copy = {
         "Content": base64.b64encode(content).decode(),
-        "Mode": int(entry["mode"], 8) & 0o777 if "mode" in entry else mode,
+        "Mode": file.get("Mode", mode) & 0o777,
         "Writable": is_writable,
     }
-    for key in ("uid", "gid"):
-        text = entry.get(key, "0")
+    for field in ("UID", "GID"):
+        text = file.get(field, "0")
         if not (text.isdecimal() and len(text) < 10):
-            draft.fail(f"the {key} {text!r} of {target} is not a number")
-        file[key.title()] = int(text)
-    draft.plan.extension["Files"][target] = file
+            draft.fail(f"the {field.lower()} {text!r} of {target} is not a number")
+        copy[field.title()] = int(text)
+    draft.plan.extension["Files"][target] = copy

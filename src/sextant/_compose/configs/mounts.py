@@ -9,23 +9,16 @@ from pathlib import Path
 
 from sextant._compose import labels
 from sextant._compose.configs.compose_hashes import volume_hash
-from sextant._compose.configs.draft import Draft, ignored, lookup
-from sextant._compose.configs.keys import Table, translate
+from sextant._compose.configs.draft import Draft, ignored
 from sextant._compose.configs.plans import Unasked, VolumePlan, digest
 from sextant._docker.model.resources import nonzero
 from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.model import lookup
 from sextant._project.sources.boundary import OutsideProjectError
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import EXTERNAL_ANNOTATION, HOME_LABEL, PROJECT_LABEL, VOLUME_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
 
-VOLUME_OPTIONS: Table = {
-    "volume.labels": ("Labels", dict),
-    "volume.nocopy": ("NoCopy", bool),
-    "volume.subpath": ("Subpath", str),
-}
-TMPFS_OPTIONS: Table = {"tmpfs.mode": ("Mode", int), "tmpfs.size": ("SizeBytes", int)}
-_RECURSION = {"disabled": "NonRecursive", "writable": "ReadOnlyNonRecursive", "readonly": "ReadOnlyForceRecursive"}
 _TMPFS_OPTION = (
     r"r[ow]|defaults|a?sync|(no)?(exec|suid|dev|(dir|rel|strict)?atime)|(size|mode|[ug]id|nr_\w+)=[0-9]+[kmgKMG%]?"
 )
@@ -33,52 +26,51 @@ _SOCKET = "/var/run/docker.sock"
 
 
 def plan_mounts(draft: Draft) -> None:
-    entries = {entry["target"]: entry for entry in draft.get("volumes", ())}
-    for text in draft.get("volumes_from", ()):
-        _borrow(draft, text)
-    if draft.get("use_api_socket") and draft.asks("use_api_socket"):
-        entries.pop(_SOCKET, None)
+    mounts = {mount.get("Target"): mount.values for mount in draft.take("HostConfig.Mounts", ())}
+    for text in draft.take("HostConfig.VolumesFrom", ()):
+        _plan_volumes_from(draft, text)
+    if draft.plan.entry.get("use_api_socket") and draft.asks("use_api_socket"):
+        mounts.pop(_SOCKET, None)
         socket = draft.plan.place.data_directory / "run/docker.sock"
         draft.append("Mounts", {"Type": "bind", "Source": str(socket), "Target": _SOCKET})
-    for target, entry in entries.items():
-        kind = entry["type"]
+    for target, mount in mounts.items():
+        kind = mount["Type"]
         if not target.startswith("/") or target == "/":
-            _leave_out(draft, entry, f"the mount at {target!r}, which must be an absolute path other than /")
+            _leave_out(draft, mount, f"the mount at {target!r}, which must be an absolute path other than /")
         elif kind == "volume":
-            _plan_volume(draft, entry)
+            _plan_volume(draft, mount)
         elif kind == "bind":
-            plan_bind(draft, entry)
+            plan_bind(draft, mount)
         elif kind == "tmpfs":
-            _add(draft, entry, TmpfsOptions=translate(entry, TMPFS_OPTIONS))
+            _add(draft, mount, TmpfsOptions=mount.get("TmpfsOptions", {}))
         else:
-            _leave_out(draft, entry, f"the mount at {target}, which has the type {kind}", holds_data=kind != "image")
-    for text in draft.get("tmpfs", ()):
-        target, _, options = text.partition(":")
+            _leave_out(draft, mount, f"the mount at {target}, which has the type {kind}", holds_data=kind != "image")
+    for target, options in draft.take("HostConfig.Tmpfs", {}).items():
         draft.host_config.setdefault("Tmpfs", {})[target] = _tmpfs_options(draft, options)
 
 
 def is_mounted(draft: Draft, target: str) -> bool:
     """Whether the service's own ``volumes`` or ``tmpfs`` name a path."""
-    declared = [entry["target"] for entry in draft.get("volumes", ())]
-    declared += [posixpath.normpath(text.partition(":")[0]) for text in draft.get("tmpfs", ())]
+    declared = [mount.get("Target") for mount in draft.model.get("HostConfig.Mounts", ())]
+    declared += map(posixpath.normpath, draft.model.get("HostConfig.Tmpfs", ()))
     return target in declared
 
 
-def _leave_out(draft: Draft, entry: JSONObject, problem: str, *, holds_data: bool = True) -> None:
-    draft.warn("volumes", f"{entry.get('source', '')}:{entry['target']}", f"ignoring {problem}")
-    if holds_data and not entry.get("read_only"):
+def _leave_out(draft: Draft, mount: JSONObject, problem: str, *, holds_data: bool = True) -> None:
+    draft.warn("volumes", f"{mount.get('Source', '')}:{mount['Target']}", f"ignoring {problem}")
+    if holds_data and not mount.get("ReadOnly"):
         draft.missing_mounts.append(problem)
 
 
-def _add(draft: Draft, entry: JSONObject, source: str = "", **options: JSONObject) -> None:
+def _add(draft: Draft, mount: JSONObject, source: str = "", **options: JSONObject) -> None:
     """Add a mount. As in Compose, one that needs no ``options`` becomes an entry of ``Binds``."""
-    target, is_read_only = entry["target"], entry.get("read_only")
+    target, is_read_only = mount["Target"], mount.get("ReadOnly")
     if source and ":" not in source + target and not options:
-        words = ["ro" if is_read_only else "rw", lookup(entry, "bind.selinux")]
+        words = ["ro" if is_read_only else "rw", mount.get("Relabel")]
         draft.append("Binds", f"{source}:{target}:{','.join(filter(None, words))}")
     else:
         draft.append(
-            "Mounts", nonzero(Type=entry["type"], Source=source, Target=target, ReadOnly=is_read_only, **options)
+            "Mounts", nonzero(Type=mount["Type"], Source=source, Target=target, ReadOnly=is_read_only, **options)
         )
 
 
@@ -92,48 +84,48 @@ def _tmpfs_options(draft: Draft, text: str) -> str:
     return ",".join(kept)
 
 
-def _borrow(draft: Draft, text: str) -> None:
-    """Plan an entry of ``volumes_from``. The lender's mounts keep their protections, and need their approvals again."""
+def _plan_volumes_from(draft: Draft, text: str) -> None:
+    """Plan an entry of ``volumes_from``. The other's mounts keep their protections, and need their approvals again."""
+    kind = "container" if text.startswith("container:") else "service"
     name, _, access = text.removeprefix("container:").partition(":")
-    kind, name = draft.refer(f"{'container' if text.startswith('container:') else 'service'}:{name}")
+    kind, name = draft.refer(f"{kind}:{name}")
+    is_writable = access != "ro"
     if kind == "service":
         of_mounts = (one for one in draft.other(name).plan.privileges if one.key.startswith(("volumes", "use_api")))
         refused = [one for one in of_mounts if not draft.asks(one.key, one.value, one.unasked)]
-        is_lent = not refused
+        is_allowed = not refused
     else:
-        is_lent = draft.asks("volumes_from", text)
-    if is_lent:
-        draft.append("VolumesFrom", f"{kind}:{name}" + (":ro" if access == "ro" else ""))
+        is_allowed = draft.asks("volumes_from", text)
+    if is_allowed:
+        draft.append("VolumesFrom", f"{kind}:{name}" if is_writable else f"{kind}:{name}:ro")
         if kind == "service":
-            _inherit(draft, draft.other(name), is_writable=access != "ro")
-    elif access != "ro":
+            _inherit(draft, draft.other(name), is_writable=is_writable)
+    elif is_writable:
         draft.missing_mounts.append(f"volumes_from {text}, which reaches beyond the project and needs an approval")
 
 
-def _inherit(draft: Draft, lender: Draft, *, is_writable: bool) -> None:
-    own, lent = draft.plan.extension, lender.plan.extension
-    own["Mounts"] |= {path: mount for path, mount in lent["Mounts"].items() if not is_mounted(draft, path)}
-    own["SocketViews"] += [path for path in lent["SocketViews"] if not is_mounted(draft, path)]
+def _inherit(draft: Draft, other: Draft, *, is_writable: bool) -> None:
+    own, theirs = draft.plan.extension, other.plan.extension
+    own["Mounts"] |= {path: mount for path, mount in theirs["Mounts"].items() if not is_mounted(draft, path)}
+    own["SocketViews"] += [path for path in theirs["SocketViews"] if not is_mounted(draft, path)]
     if is_writable:
-        draft.missing_mounts += lender.missing_mounts
-        draft.writes_project |= lender.writes_project
+        draft.missing_mounts += other.missing_mounts
+        draft.writes_project |= other.writes_project
 
 
-def _plan_volume(draft: Draft, entry: JSONObject) -> None:
-    if key := entry.get("source", ""):
+def _plan_volume(draft: Draft, mount: JSONObject) -> None:
+    if key := mount.get("Source", ""):
         definition = draft.document["volumes"][key]
-        options = definition.get("driver_opts", {})
-        flags = set(options.get("o", "").split(","))
-        if "ro" in flags:
-            entry = entry | {"read_only": True}
-        if "bind" in flags and options.get("device"):
-            source = draft.boundary.root / options["device"] / (lookup(entry, "volume.subpath") or "")
-            plan_bind(draft, entry | {"type": "bind", "source": str(source)})
+        if "ro" in rules.mount_flags(definition):
+            mount = mount | {"ReadOnly": True}
+        if folder := rules.bound_folder(definition, draft.boundary):
+            source = folder / (lookup(mount, "VolumeOptions.Subpath") or "")
+            plan_bind(draft, mount | {"Type": "bind", "Source": str(source)})
             return
-        if rules.is_stored_elsewhere(definition) and not entry.get("read_only"):
+        if rules.is_stored_elsewhere(definition) and not mount.get("ReadOnly"):
             draft.missing_mounts.append(rules.STORED_ELSEWHERE.format(key=key))
         draft.plan.volumes[key] = _named_volume(draft, key, definition)
-    _add(draft, entry, key, **nonzero(VolumeOptions=translate(entry, VOLUME_OPTIONS)))
+    _add(draft, mount, key, **nonzero(VolumeOptions=mount.get("VolumeOptions")))
 
 
 def plan_unused_volumes(draft: Draft, used: Collection[str]) -> dict[str, VolumePlan]:
@@ -141,7 +133,7 @@ def plan_unused_volumes(draft: Draft, used: Collection[str]) -> dict[str, Volume
     return {
         key: _named_volume(draft, key, entry)
         for key, entry in draft.document.get("volumes", {}).items()
-        if key not in used and "bind" not in entry.get("driver_opts", {}).get("o", "").split(",")
+        if key not in used and "bind" not in rules.mount_flags(entry)
     }
 
 
@@ -169,8 +161,8 @@ def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
     return VolumePlan(name, "external" in entry, body, config_hash, dropped, extension.get("Claim", ""))
 
 
-def plan_bind(draft: Draft, entry: JSONObject) -> None:
-    source, target, boundary = Path(entry["source"]), entry["target"], draft.boundary
+def plan_bind(draft: Draft, mount: JSONObject) -> None:
+    source, target, boundary = Path(mount["Source"]), mount["Target"], draft.boundary
     if rules.is_replaced_socket(source, boundary):
         engine_socket = rules.allowed_engine_socket(boundary)
         if not engine_socket:
@@ -183,20 +175,20 @@ def plan_bind(draft: Draft, entry: JSONObject) -> None:
         source = boundary.check(source, "the path").resolve()
     except OutsideProjectError as error:
         subject, holds_data = rules.describe_outside(source, target)
-        _leave_out(draft, entry, f"{subject}: {error}", holds_data=holds_data)
+        _leave_out(draft, mount, f"{subject}: {error}", holds_data=holds_data)
         return
-    if lookup(entry, "bind.create_host_path") is False and not os.path.lexists(source):
+    if lookup(mount, "BindOptions.CreateMountpoint") is False and not os.path.lexists(source):
         draft.fail(f"the source {source} of the bind mount at {target} does not exist")
-    if not entry.get("read_only") and (warning := rules.git_warning(source, target, boundary)):
+    if not mount.get("ReadOnly") and (warning := rules.git_warning(source, target, boundary)):
         draft.warn("volumes", f"{source}:{target}", warning)
-        entry = entry | {"read_only": True}
-    is_writable = not entry.get("read_only")
+        mount = mount | {"ReadOnly": True}
+    is_writable = not mount.get("ReadOnly")
     _ask_for_path(draft, source, is_writable=is_writable)
     draft.plan.extension["Mounts"][target] = {"Within": str(rules.mount_root(source, boundary))}
-    _add(draft, entry, str(source), **nonzero(BindOptions=_bind_options(draft, entry)))
+    _add(draft, mount, str(source), **nonzero(BindOptions=_bind_options(draft, mount)))
     git_target = posixpath.join(target, ".git")
     if is_writable and rules.has_protected_git(source, boundary) and not is_mounted(draft, git_target):
-        plan_bind(draft, {"type": "bind", "source": str(source / ".git"), "target": git_target, "read_only": True})
+        plan_bind(draft, {"Type": "bind", "Source": str(source / ".git"), "Target": git_target, "ReadOnly": True})
 
 
 def _ask_for_path(draft: Draft, source: Path, *, is_writable: bool) -> None:
@@ -208,14 +200,12 @@ def _ask_for_path(draft: Draft, source: Path, *, is_writable: bool) -> None:
         draft.asks("volumes", str(root), Unasked.GRANTED)
 
 
-def _bind_options(draft: Draft, entry: JSONObject) -> JSONObject:
+def _bind_options(draft: Draft, mount: JSONObject) -> JSONObject:
     """Return the options that ``Binds`` cannot express."""
-    bind, options = entry.get("bind", {}), JSONObject()
-    propagation = bind.get("propagation", "")
-    if propagation and (not propagation.endswith("shared") or draft.asks("volumes.bind.propagation", propagation)):
-        options["Propagation"] = propagation
-    if field := _RECURSION.get(bind.get("recursive")):
-        options[field] = True
-    if options or "create_host_path" in bind or ":" in entry["source"] + entry["target"]:
-        options["CreateMountpoint"] = bind.get("create_host_path", True)
+    options = dict(mount.get("BindOptions", {}))
+    propagation = options.get("Propagation", "")
+    if propagation.endswith("shared") and not draft.asks("volumes.bind.propagation", propagation):
+        del options["Propagation"]
+    if options or ":" in mount["Source"] + mount["Target"]:
+        options.setdefault("CreateMountpoint", True)
     return options

@@ -13,6 +13,7 @@ import orjson
 from sextant._compose import labels
 from sextant._compose.definition import Definition
 from sextant._compose.output import VERSION
+from sextant._project.containers.model import replica_count
 from sextant._project.errors import DevError
 from sextant.api._project_names import HOME_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, resource_name
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -132,8 +133,7 @@ class ServicePlan:
 
     @property
     def replicas(self) -> int:
-        deploy = self.entry.get("deploy") or {}
-        return int(deploy["replicas"] if "replicas" in deploy else self.entry.get("scale", 1))
+        return replica_count(self.entry)
 
     @property
     def is_too_large(self) -> bool:
@@ -201,8 +201,8 @@ class ServicePlan:
             if kind == "service":
                 host_config[mode] = f"container:{_first_id(key, names, f'{shared} namespace')}"
         for index, text in enumerate(host_config.get("VolumesFrom", ())):
-            kind, lender, *access = text.split(":")
-            container = _first_id(lender, names, "volume") if kind == "service" else lender
+            kind, source, *access = text.split(":")
+            container = _first_id(source, names, "volume") if kind == "service" else source
             host_config["VolumesFrom"][index] = ":".join([container, *access])
         if links := host_config.get("Links"):
             host_config["Links"] = [link for text in links for link in self._links(text, number, names)]

@@ -1,4 +1,4 @@
-"""A service's process: the keys of the tables, its health check, restart policy, limits and log."""
+"""A service's process: its variables, health check, restart policy, limits and log."""
 
 import os
 import re
@@ -7,12 +7,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from sextant._compose.configs import keys
 from sextant._compose.configs.draft import Draft
 from sextant._docker.errors import DockerError
 from sextant._docker.model import logs, resources, restarts
 from sextant._docker.model.signals import parse_signal
-from sextant._project.containers.protections import restart_policy
+from sextant._project.containers.model import restart_policy
+from sextant.foundation.jsonio import JSONMapping
 
 _ARCHITECTURES = {"x86_64": "amd64|x86_64", "aarch64": "arm64|aarch64"}
 _DEFAULTS = {
@@ -22,24 +22,41 @@ _DEFAULTS = {
     "runtime": r"runc|io\.containerd\.runc\.v2",
 }
 """The values of ignored keys that hold anyway."""
+_OPTIONAL_LIMITS = (
+    *("BlkioDeviceReadBps", "BlkioDeviceReadIOps", "BlkioDeviceWriteBps", "BlkioDeviceWriteIOps"),
+    *("CpuPeriod", "CpuQuota", "CpuShares", "CpusetCpus", "MemoryReservation", "MemorySwappiness", "MemorySwap"),
+)
+"""Fields of ``HostConfig`` that are left out if they do not fit the machine, or the limits before them."""
 
 
 def plan_process(draft: Draft) -> None:
-    entry = draft.plan.entry
-    draft.config.update(keys.translate(entry, keys.CONFIG), AttachStdout=True, AttachStderr=True)
-    draft.host_config.update(keys.translate(entry, keys.HOST_CONFIG))
-    if check := keys.translate(entry, keys.HEALTHCHECK):
-        if "StartInterval" in check and "StartPeriod" not in check:
-            draft.fail("healthcheck.start_interval requires healthcheck.start_period to be set")
-        draft.config["Healthcheck"] = check
-    if problem := refusal_of(parse_signal, draft.get("stop_signal", "TERM")):
-        draft.drop("stop_signal", draft.config.pop("StopSignal"), problem)
+    config = draft.config
+    config.update(AttachStdout=True, AttachStderr=True)
+    if "Env" in config:
+        config["Env"] = _variables(config["Env"])
+    if "StopTimeout" in config:
+        config["StopTimeout"] = max(0, int(config["StopTimeout"]))
+    check = config.get("Healthcheck", {})
+    if "StartInterval" in check and "StartPeriod" not in check:
+        draft.fail("healthcheck.start_interval requires healthcheck.start_period to be set")
+    if problem := refusal_of(parse_signal, config.get("StopSignal", "TERM")):
+        draft.drop("stop_signal", config.pop("StopSignal"), problem)
     _plan_restarts(draft)
     _plan_limits(draft)
     _plan_log(draft)
-    for key, reason in keys.IGNORED.items():
-        value = None if key.startswith("build.") else draft.get(key)  # a build warns of its own
-        if value and not (key in _DEFAULTS and re.fullmatch(_DEFAULTS[key], value)):
+    _drop_ignored_keys(draft)
+
+
+def _variables(values: JSONMapping) -> list[str]:
+    return [name if value is None else f"{name}={value}" for name, value in sorted(values.items()) if name]
+
+
+def _drop_ignored_keys(draft: Draft) -> None:
+    for key, value, reason in draft.model.ignored_keys():
+        if not value or key.startswith("build."):  # a build warns of its own
+            continue
+        holds_anyway = key in _DEFAULTS and re.fullmatch(_DEFAULTS[key], value)
+        if not holds_anyway:
             draft.drop(key, value, reason)
 
 
@@ -53,7 +70,7 @@ def refusal_of(validate: Callable[[Any], object], value: object) -> str:
 
 
 def _plan_restarts(draft: Draft) -> None:
-    policy = restart_policy(draft.plan.key, draft.plan.entry)
+    policy = restart_policy(draft.plan.key, draft.model)
     if refusal_of(restarts.validate, policy):
         reason = "it limits only the condition on-failure"
         draft.drop("deploy.restart_policy.max_attempts", policy.pop("MaximumRetryCount"), reason)
@@ -64,28 +81,36 @@ def _plan_limits(draft: Draft) -> None:
     host_config, cpu_count = draft.host_config, os.cpu_count() or 1
     if "NanoCpus" in host_config:  # the engine refuses more, which would limit nothing either
         host_config["NanoCpus"] = min(host_config["NanoCpus"], cpu_count * 10**9)
-    for key, (field, convert) in keys.TUNING.items():
-        if not draft.get(key):
+    wanted = {field: draft.take(f"HostConfig.{field}") for field in _OPTIONAL_LIMITS}
+    for field, value in wanted.items():
+        if not value:
             continue
-        value = convert(draft.get(key))
-        if field in resources.THROTTLES and not all(Path(limit["Path"]).is_block_device() for limit in value):
-            draft.drop(key, value, "this machine lacks the device")
-        elif key == "cpuset" and any(int(cpu) >= cpu_count for cpu in re.findall("[0-9]{1,9}", value)):
-            draft.drop(key, value, f"this machine has {cpu_count} CPUs")
-        elif problem := refusal_of(resources.validate, defaultdict(int, host_config | {field: value})):
-            draft.drop(key, value, problem)
+        if problem := _problem_of_limit(host_config, field, value, cpu_count):
+            for key in draft.model.keys_of(f"HostConfig.{field}"):
+                draft.drop(key, value, problem)
         else:
             host_config[field] = value
 
 
+def _problem_of_limit(host_config: JSONMapping, field: str, value: Any, cpu_count: int) -> str:
+    """Return why a limit cannot be added to ``host_config``, or ""."""
+    if field in resources.THROTTLES and not all(Path(limit["Path"]).is_block_device() for limit in value):
+        return "this machine lacks the device"
+    if field == "CpusetCpus" and any(int(cpu) >= cpu_count for cpu in re.findall("[0-9]{1,9}", value)):
+        return f"this machine has {cpu_count} CPUs"
+    return refusal_of(resources.validate, defaultdict(int, {**host_config, field: value}))
+
+
 def _plan_log(draft: Draft) -> None:
-    if not draft.get("logging"):
+    wanted = draft.take("HostConfig.LogConfig")
+    if not wanted:
         return
-    driver, options = draft.get("logging.driver", ""), {}
+    driver = wanted.get("Type", "")
+    options = {}
     if refusal_of(logs.validate, {"LogConfig": {"Type": driver, "Config": {}}}):
         draft.drop("logging.driver", driver, "the log is kept on this machine")
         return
-    for name, value in draft.get("logging.options", {}).items():
+    for name, value in wanted.get("Config", {}).items():
         if problem := refusal_of(logs.validate, {"LogConfig": {"Type": driver, "Config": {name: value}}}):
             draft.drop("logging.options", name, problem)
         else:

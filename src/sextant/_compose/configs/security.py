@@ -1,22 +1,23 @@
-"""The keys that confine a service, and those that let it reach beyond its project."""
+"""The settings that confine a service, and those that let it reach beyond its project."""
 
 import os
 import re
+from operator import itemgetter
 
 import orjson
 
 from sextant._compose.configs.draft import Draft
-from sextant._compose.configs.keys import capabilities
 from sextant._compose.configs.plans import Unasked
 from sextant._compose.configs.process import refusal_of
 from sextant._docker.model import security
-from sextant._docker.model.pod import ulimit_text
+from sextant._docker.model.pod import capability_names, ulimit_text
 from sextant._project.containers import protections
 from sextant._project.containers.mount_rules import read_mounted_file
 from sextant._project.errors import DevError
 from sextant.apiserver.podsecurity.standards import SAFE_SYSCTLS
 from sextant.cri._ulimits import parse_ulimits
 from sextant.cri.sysctls import dotted
+from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.privileges import can_raise_hard_limits
 from sextant.runtime.spec.capabilities import DEFAULT
 
@@ -44,22 +45,23 @@ _RUNTIME_ANNOTATIONS = (
 
 
 def plan_security(draft: Draft) -> None:
-    """Plan these keys, once the network mode is known."""
+    """Plan these settings, once the network mode is known."""
     if lacking := list(protections.impossible_protections(draft.plan.entry, draft.document)):
         raise DevError(protections.describe_unprotected(draft.plan.key, lacking))
     _plan_privileges(draft)
     for key in ("cgroup", "ipc", "pid", "uts"):
-        if mode := draft.get(key):
+        field, _ = _NAMESPACES[key]
+        if mode := draft.take(f"HostConfig.{field}"):
             plan_namespace(draft, key, mode)
     if draft.host_config.get("UTSMode") and "Hostname" in draft.config:
         draft.drop("hostname", draft.config.pop("Hostname"), "it has the machine's name")
-    for text in draft.get("security_opt", ()):
+    for text in draft.take("HostConfig.SecurityOpt", ()):
         _plan_option(draft, text)
     _plan_devices(draft)
     _plan_sysctls(draft)
     _plan_ulimits(draft)
     for key in ("pre_start", "post_start", "pre_stop"):
-        hooks = draft.plan.hooks[key] = [dict(hook) for hook in draft.get(key, ())]
+        hooks = draft.plan.hooks[key] = [dict(hook) for hook in draft.plan.entry.get(key, ())]
         for hook in hooks:
             if hook.get("privileged") and not draft.asks(f"{key}.privileged"):
                 del hook["privileged"]
@@ -67,23 +69,29 @@ def plan_security(draft: Draft) -> None:
 
 def _plan_privileges(draft: Draft) -> None:
     host_config = draft.host_config
-    if draft.get("privileged") and draft.asks("privileged"):
+    if draft.take("HostConfig.Privileged") and draft.asks("privileged"):
         host_config["Privileged"] = True
-    for name in capabilities(draft.get("cap_add", [])):
+    if "CapDrop" in host_config:
+        host_config["CapDrop"] = _capabilities(host_config["CapDrop"])
+    for name in _capabilities(draft.take("HostConfig.CapAdd", [])):
         if name.removeprefix("CAP_") in DEFAULT or draft.asks("cap_add", name, Unasked.GRANTED):
             draft.append("CapAdd", name)
-    if draft.get("oom_kill_disable") and draft.asks("oom_kill_disable"):
+    if draft.take("HostConfig.OomKillDisable") and draft.asks("oom_kill_disable"):
         host_config["OomKillDisable"] = True
-    score = draft.get("oom_score_adj", 0)
+    score = draft.take("HostConfig.OomScoreAdj", 0)
     if score > 0 or (score < 0 and draft.asks("oom_score_adj", str(score))):
         host_config["OomScoreAdj"] = score
-    for name, value in draft.get("annotations", {}).items():
+    for name, value in draft.take("HostConfig.Annotations", {}).items():
         if not name.startswith(_RUNTIME_ANNOTATIONS) or draft.asks("annotations", name):
             host_config.setdefault("Annotations", {})[name] = value
-    if (mode := draft.get("userns_mode")) == "host":  # as every container is
+    if (mode := draft.take("HostConfig.UsernsMode")) == "host":  # as every container is
         host_config["UsernsMode"] = mode
     elif mode:
         draft.drop("userns_mode", mode, "only Podman has it")
+
+
+def _capabilities(names: list[str]) -> list[str]:
+    return sorted({name if name == "ALL" else f"CAP_{name}" for name in capability_names(names)})
 
 
 def plan_namespace(draft: Draft, key: str, mode: str) -> None:
@@ -94,7 +102,8 @@ def plan_namespace(draft: Draft, key: str, mode: str) -> None:
     kind, name = draft.refer(mode)
     is_kept = True
     if kind == "host":
-        workloads_have_it = key not in ("cgroup", "uts") and draft.get(key) == "host"
+        is_written = draft.model.get(f"HostConfig.{field}") == "host"  # and not just the name of a network
+        workloads_have_it = is_written and key not in ("cgroup", "uts")
         is_kept = draft.asks(key, mode, Unasked.GRANTED if workloads_have_it else Unasked.LEFT_OUT)
     elif kind == "container":
         is_kept = draft.asks(key, mode)
@@ -142,23 +151,22 @@ def _read_profile(draft: Draft, path: str) -> str:
 
 
 def _plan_devices(draft: Draft) -> None:
-    for device in draft.get("devices", ()):
-        source = device["source"]
+    for device in draft.take("HostConfig.Devices", ()):
+        source = device["PathOnHost"]
         if not os.path.normpath(source).startswith("/dev/"):  # elsewhere, a container could put a link there later
             draft.drop("devices", source, "only a path below /dev names a device")
         elif not os.access(source, os.F_OK):
             draft.drop("devices", source, "this machine lacks the device")
         elif draft.asks("devices", os.path.realpath(source)):
-            paths = {"PathOnHost": source, "PathInContainer": device.get("target", source)}
-            draft.append("Devices", paths | {"CgroupPermissions": device.get("permissions", "rwm")})
-    for rule in draft.get("device_cgroup_rules", ()):
+            draft.append("Devices", device)
+    for rule in draft.take("HostConfig.DeviceCgroupRules", ()):
         if draft.asks("device_cgroup_rules", rule):
             draft.append("DeviceCgroupRules", rule)
 
 
 def _plan_sysctls(draft: Draft) -> None:
     own = [pattern for field, pattern in _SYSCTL_NAMESPACES.items() if draft.host_config.get(field) != "host"]
-    for name, value in draft.get("sysctls", {}).items():
+    for name, value in draft.take("HostConfig.Sysctls", {}).items():
         if not any(re.match(pattern, dotted(name)) for pattern in own):
             draft.drop("sysctls", name, "it would change the whole machine")
         elif dotted(name) in SAFE_SYSCTLS or draft.asks("sysctls", name):
@@ -166,20 +174,25 @@ def _plan_sysctls(draft: Draft) -> None:
 
 
 def _plan_ulimits(draft: Draft) -> None:
-    for name, value in sorted(draft.get("ulimits", {}).items()):
-        key, entry = f"ulimits.{name}", protections.ulimit(name, value)
+    for entry in sorted(draft.take("HostConfig.Ulimits", ()), key=itemgetter("Name")):
+        name = entry["Name"]
+        key = f"ulimits.{name}"
         try:
             [limit] = parse_ulimits(ulimit_text(entry))
         except ValueError as error:
             draft.drop(key, "", str(error))
             continue
         capped = limit.capped()
-        # Not even root may open files without a limit.
-        can_raise = (
-            can_raise_hard_limits() and not draft.plan.place.is_rootless and (name, entry["Hard"]) != ("nofile", -1)
-        )
-        if capped != limit and not (can_raise and draft.asks(key, f"above {capped.hard}")):
-            hint = "; Elasticsearch and OpenSearch then need bootstrap.memory_lock=false" if name == "memlock" else ""
-            draft.warn(key, str(entry["Hard"]), f"{key} stays within the hard limit of {capped.hard}{hint}")
-            entry |= {"Soft": capped.soft, "Hard": capped.hard}
-        draft.append("Ulimits", entry)
+        if capped == limit or (_can_raise(draft, entry) and draft.asks(key, f"above {capped.hard}")):
+            draft.append("Ulimits", entry)
+            continue
+        hint = "; Elasticsearch and OpenSearch then need bootstrap.memory_lock=false" if name == "memlock" else ""
+        draft.warn(key, str(entry["Hard"]), f"{key} stays within the hard limit of {capped.hard}{hint}")
+        draft.append("Ulimits", entry | {"Soft": capped.soft, "Hard": capped.hard})
+
+
+def _can_raise(draft: Draft, ulimit: JSONMapping) -> bool:
+    """Whether the node could give a container this limit, which is above its own."""
+    if ulimit["Name"] == "nofile" and ulimit["Hard"] == -1:  # not even root may open files without a limit
+        return False
+    return can_raise_hard_limits() and not draft.plan.place.is_rootless

@@ -17,6 +17,25 @@ from sextant.cri.sysctls import dotted
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 DEFAULT_STOP_SECONDS = 10
+PROCESS_FIELDS = {
+    "Config": (
+        "Cmd",
+        "Entrypoint",
+        "Env",
+        "OpenStdin",
+        "StdinOnce",
+        "StopSignal",
+        "StopTimeout",
+        "Tty",
+        "User",
+        "WorkingDir",
+    ),
+    "HostConfig": (
+        *("CapAdd", "CapDrop", "GroupAdd", "Init", "IpcMode", "PidMode", "Privileged", "ReadonlyRootfs", "SecurityOpt"),
+        *("Memory", "MemoryReservation", "NanoCpus", "Sysctls", "Ulimits"),
+    ),
+}
+"""The fields that ``describe_process`` expresses."""
 _NO_NEW_PRIVILEGES = ("no-new-privileges", "no-new-privileges:true", "no-new-privileges=true")
 _UNCONFINED = ("seccomp:unconfined", "seccomp=unconfined")  # as pods are by default
 _ONLY_IN_OCI_SPEC = ("MemoryReservation", "Ulimits")

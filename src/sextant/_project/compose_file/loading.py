@@ -101,7 +101,8 @@ def load_model(
     try:
         return loader.load(files, directory, dot_envs, default_name, profiles=profiles, wanted=wanted)
     except ComposeError as error:
-        unset = f"variables that are not set count as empty: {', '.join(sorted(loader.unset))}" * bool(loader.unset)
+        names = ", ".join(sorted(loader.unset))
+        unset = f"variables that are not set count as empty: {names}" if names else ""
         sample = uncopied_sample(folder) if unset or re.search(r"\.env\b|variable", str(error)) else ""
         raise ComposeError("\n".join(filter(None, [str(error), unset, sample]))) from error
 

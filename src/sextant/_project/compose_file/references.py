@@ -23,10 +23,10 @@ def add_implicit_references(service: JSONObject) -> None:
     shared = [service.get(key, "") for key in ("network_mode", "ipc", "pid", "uts")]
     restarting = [link.partition(":")[0] for link in service.get("links", ())]
     restarting += [mode.removeprefix("service:") for mode in shared if mode.startswith("service:")]
-    lenders = [
+    volumes_from = [
         entry.partition(":")[0] for entry in service.get("volumes_from", ()) if not entry.startswith("container:")
     ]
-    for names, extra in ((restarting, {"restart": True}), (lenders, {})):
+    for names, extra in ((restarting, {"restart": True}), (volumes_from, {})):
         for name in names:
             dependency = {"condition": "service_started", "required": True, **extra}
             service.setdefault("depends_on", {}).setdefault(name, dependency)

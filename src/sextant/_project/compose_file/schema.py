@@ -1,4 +1,11 @@
-"""The attributes of the Compose Specification, as a table of shapes."""
+"""The keys of the Compose Specification: how each is written, and what becomes of it.
+
+``SERVICE_KEYS`` has one row for each key of a service, and is the only place that must know a new key. The loader reads
+the row's shape. ``_project.containers.model`` puts the value into the row's field of Docker's model, from which both
+containers and workloads are made. The manual's list of ignored keys is generated from the rows too.
+
+Every command of Compose loads this module, so it imports nothing of the engine.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -6,9 +13,25 @@ from operator import itemgetter
 from typing import Any
 
 from sextant._project.compose_file import syntax
-from sextant._project.compose_file.shapes import Extension, ListOf, Location, MapOf, Record, Scalar, Shape, Variable
+from sextant._project.compose_file.shapes import (
+    Extension,
+    Key,
+    Keys,
+    ListOf,
+    Location,
+    MapOf,
+    Record,
+    Scalar,
+    Shape,
+    Variable,
+    record_of,
+)
+from sextant.foundation.go.durations import parse_nanoseconds, parse_seconds
 from sextant.foundation.jsonio import JSONObject
 
+RESTART_POLICIES = ("no", "always", "on-failure", "unless-stopped")
+_RESTART_SYNONYMS = {"none": "no", "false": "no", "any": "always"}
+_RECURSION = {"disabled": "NonRecursive", "writable": "ReadOnlyNonRecursive", "readonly": "ReadOnlyForceRecursive"}
 _NAME = r"[a-zA-Z0-9._-]+"
 
 
@@ -95,6 +118,69 @@ def _finish_mount(mount: JSONObject) -> JSONObject:
     return mount
 
 
+def _port_identity(port: JSONObject) -> tuple[Any, ...]:
+    address = port.get("host_ip", "0.0.0.0")  # noqa: S104 - only compared
+    return address, port.get("published"), port.get("target"), port.get("protocol")
+
+
+def _nano_cpus(cpus: float) -> int:
+    return round(cpus * 10**9)
+
+
+def _shares(shares: int) -> int:
+    """Keep a weight in the kernel's range, outside which runc starts no container on cgroup v1."""
+    return min(max(shares, 2), 262_144) if shares > 0 else shares
+
+
+def _rates(limits: list[JSONObject]) -> list[JSONObject]:
+    return [{"Path": limit.get("Path", ""), "Rate": int(limit.get("Rate", 0))} for limit in limits]
+
+
+def _ulimits(limits: JSONObject) -> list[JSONObject]:
+    entries = []
+    for name, value in limits.items():
+        if isinstance(value, dict):
+            entries.append({"Name": name, "Soft": value.get("soft", 0), "Hard": value.get("hard", 0)})
+        else:
+            entries.append({"Name": name, "Soft": value, "Hard": value})
+    return entries
+
+
+def _devices(devices: list[JSONObject]) -> list[JSONObject]:
+    return [
+        {
+            "PathOnHost": device["source"],
+            "PathInContainer": device.get("target", device["source"]),
+            "CgroupPermissions": device.get("permissions", "rwm"),
+        }
+        for device in devices
+    ]
+
+
+def _hosts(entries: list[str]) -> list[str]:
+    return [entry.replace("=", ":", 1) for entry in entries]
+
+
+def _restart_policy(text: str) -> JSONObject:
+    """Read ``always`` or ``on-failure:3``. Any other text becomes the policy's name, which the backends refuse."""
+    name, _, limit = text.partition(":")
+    name = _RESTART_SYNONYMS.get(name, name)
+    is_known = not name or name in RESTART_POLICIES
+    has_valid_limit = not limit or limit.isdecimal()
+    if is_known and has_valid_limit:
+        return {"Name": name, "MaximumRetryCount": int(limit[:9] or 0)}
+    return {"Name": text, "MaximumRetryCount": 0}
+
+
+def _tmpfs_options(entries: list[str]) -> dict[str, str]:
+    parts = (entry.partition(":") for entry in entries)
+    return {target: options for target, _, options in parts}
+
+
+def _recursion(mode: str) -> JSONObject:
+    return {_RECURSION[mode]: True} if mode in _RECURSION else {}
+
+
 _STRING = Scalar(syntax.string)
 _TEXT = Scalar(syntax.text)
 _BOOLEAN = Scalar(syntax.boolean)
@@ -112,31 +198,6 @@ _LABELS = MapOf(Variable(syntax.text, null=""), short=syntax.assignment)
 _OPTIONS = MapOf(Variable(syntax.text, null=""))
 _EXTRA_HOSTS = ListOf(_STRING, identity=str, short=syntax.assignments, spread=syntax.extra_hosts, is_sorted=True)
 _ULIMITS = MapOf(Scalar(syntax.ulimit))
-_FILE_MOUNT = Record(
-    {**_each(_STRING, "source target uid gid"), "mode": Scalar(syntax.file_mode)},
-    short=syntax.keyed("source"),
-    required=("source",),
-)
-
-_BUILD = Record(
-    {
-        **_each(_STRING, "context dockerfile dockerfile_inline network target isolation"),
-        **_each(_STRINGS, "entitlements cache_from cache_to platforms"),
-        **_each(_BOOLEAN, "no_cache pull privileged"),
-        **_each(_TEXT, "provenance sbom"),
-        **_each(_LABELS, "labels additional_contexts"),
-        "args": _VARIABLES,
-        "ssh": ListOf(_STRING, identity=lambda key: key.partition("=")[0], short=syntax.assignments),
-        "no_cache_filter": _STRING_OR_SET,
-        "shm_size": _BYTES,
-        "extra_hosts": _EXTRA_HOSTS,
-        "secrets": ListOf(_FILE_MOUNT),
-        "tags": _SET,
-        "ulimits": _ULIMITS,
-    },
-    short=syntax.keyed("context"),
-    finish=_finish_build,
-)
 
 _DEVICE_REQUEST = Record(
     {
@@ -156,38 +217,10 @@ _UPDATE = Record(
         "order": _choice("start-first|stop-first"),
     }
 )
-_RESERVATIONS = Record(
-    {
-        "cpus": _NUMBER,
-        "memory": _BYTES,
-        "devices": ListOf(replace(_DEVICE_REQUEST, required=("capabilities",))),
-        "generic_resources": ListOf(Record({"discrete_resource_spec": Record({"kind": _STRING, "value": _INTEGER})})),
-    }
+_PLACEMENT = Record(
+    {"constraints": _STRINGS, "preferences": ListOf(Record({"spread": _STRING})), "max_replicas_per_node": _COUNT}
 )
-_DEPLOY = Record(
-    {
-        **_each(_STRING, "mode endpoint_mode"),
-        **_each(_UPDATE, "update_config rollback_config"),
-        "replicas": _kept(_COUNT),
-        "labels": _LABELS,
-        "resources": Record(
-            {"limits": Record({"cpus": _NUMBER, "memory": _BYTES, "pids": _INTEGER}), "reservations": _RESERVATIONS}
-        ),
-        "restart_policy": Record(
-            {"condition": _STRING, "max_attempts": _kept(_COUNT), **_each(_kept(_DURATION), "delay window")}
-        ),
-        "placement": Record(
-            {
-                "constraints": _STRINGS,
-                "preferences": ListOf(Record({"spread": _STRING})),
-                "max_replicas_per_node": _COUNT,
-            }
-        ),
-    },
-    defaults={"resources": {}, "placement": {}},
-    is_nullable=True,
-)
-
+_GENERIC_RESOURCES = ListOf(Record({"discrete_resource_spec": Record({"kind": _STRING, "value": _INTEGER})}))
 _HOOK = Record(
     {
         **_each(_STRING, "user working_dir image"),
@@ -208,14 +241,6 @@ _WATCH_RULE = Record(
     required=("path", "action"),
     defaults={"exec": {}},
 )
-_HEALTHCHECK = Record(
-    {
-        **_each(_kept(_DURATION), "interval timeout start_period start_interval"),
-        "test": Scalar(syntax.health_test, omitted=([],)),
-        "retries": _kept(_COUNT),
-        "disable": _BOOLEAN,
-    }
-)
 _DEPENDENCY = Record(
     {
         "condition": _choice("service_started|service_healthy|service_completed_successfully"),
@@ -225,46 +250,8 @@ _DEPENDENCY = Record(
     required=("condition",),
     defaults={"required": True},
 )
-_PORT = Record(
-    {
-        **_each(_STRING, "name mode protocol app_protocol"),
-        "host_ip": Scalar(syntax.ip_address),
-        "target": _COUNT,
-        "published": _TEXT,
-    },
-    required=("target",),
-    defaults={"mode": "ingress", "protocol": "tcp"},
-)
-_MOUNT = Record(
-    {
-        **_each(_STRING, "source consistency"),
-        "type": _choice("bind|volume|tmpfs|cluster|npipe|image"),
-        "target": _kept(Scalar(syntax.container_path)),
-        "read_only": _BOOLEAN,
-        "bind": Record(
-            {
-                "propagation": _STRING,
-                "create_host_path": Scalar(syntax.boolean, omitted=(True,)),
-                "recursive": _choice("enabled|disabled|writable|readonly"),
-                "selinux": _choice("z|Z"),
-            }
-        ),
-        "volume": Record({"labels": _LABELS, "nocopy": _BOOLEAN, "subpath": _STRING}),
-        "tmpfs": Record({"size": _BYTES, "mode": _COUNT}),
-        "image": Record({"subpath": _STRING}),
-    },
-    short=syntax.volume_mount,
-    required=("type", "target"),
-    finish=_finish_mount,
-)
-_ATTACHMENT = Record(
-    {
-        **_each(_STRING, "interface_name ipv4_address ipv6_address mac_address"),
-        **_each(_SET, "aliases link_local_ips"),
-        **_each(_INTEGER, "priority gw_priority"),
-        "driver_opts": _OPTIONS,
-    },
-    is_nullable=True,
+_DEPENDENCIES = MapOf(
+    _DEPENDENCY, lambda name: (syntax.string(name), {"condition": "service_started", "required": True})
 )
 _ENV_FILE = Record(
     {"path": _kept(_STRING), "format": _choice("raw"), "required": _kept(_BOOLEAN)},
@@ -272,89 +259,289 @@ _ENV_FILE = Record(
     required=("path",),
     defaults={"required": True},
 )
-_BLOCK_IO = Record(
-    {
-        **_each(
-            ListOf(Record({"path": _STRING, "rate": _BYTES}, finish=_capitalized)),
-            "device_read_bps device_read_iops device_write_bps device_write_iops",
-        ),
-        "weight": _COUNT,
-        "weight_device": ListOf(Record({"path": _STRING, "weight": _COUNT}, finish=_capitalized)),
-    }
+_EXTENDS = Record(_each(_STRING, "service file"), short=syntax.keyed("service"), required=("service",))
+_DEVICES = ListOf(
+    Record(_each(_STRING, "source target permissions"), short=syntax.device, required=("source",)),
+    identity=lambda device: device.get("target"),
+)
+_RATES = ListOf(Record({"path": _STRING, "rate": _BYTES}, finish=_capitalized))
+_WEIGHTS = ListOf(Record({"path": _STRING, "weight": _COUNT}, finish=_capitalized))
+_SERVERS = replace(_STRING_OR_SET, spread=lambda server: [server] if server else [])
+_SSH_KEYS = ListOf(_STRING, identity=lambda key: key.partition("=")[0], short=syntax.assignments)
+_PULL_POLICY = _choice("always|never|build|if_not_present|missing|refresh|daily|weekly|every_[0-9wdhms]+")
+_MODELS = MapOf(
+    Record(_each(_STRING, "endpoint_var model_var"), is_nullable=True), lambda name: (syntax.string(name), None)
+)
+_PROVIDER = Record({"type": _STRING, "options": MapOf(ListOf(_TEXT, short=syntax.as_list))})
+
+LOADER = "the loader"
+"""It has applied the key when it returns the project."""
+NOBODY = "nobody, as in Docker"
+"""The key only informs, or concerns another platform."""
+_COMMANDS = "the commands"
+_BUILDER = "the builder"
+_CONTAINERS = "_compose.configs"
+
+_ALONE = "a container is alone in its pod's cgroup"
+_NO_REAL_TIME = "pods get no real-time budget"
+_NOT_BUILT = "the builder lacks it"
+_WINDOWS = "only Windows has it"
+_SWARM = "only Swarm reads it"
+_NO_GPUS = "GPUs are not passed on, except as `devices`"
+_NO_PLUGINS = "Docker's plugins are not run"
+_NEWER_ENGINE = "it needs the API of Docker 28"
+ONLY_BRIDGES = "each network is a bridge with one IPv4 subnet"
+
+PORT_KEYS: Keys = {
+    "target": Key(_COUNT, "Port"),
+    "protocol": Key(_STRING, "Protocol"),
+    "host_ip": Key(Scalar(syntax.ip_address), "HostIp"),
+    "published": Key(_TEXT, "HostPort"),
+    "app_protocol": Key(_STRING, read_by=NOBODY),
+    "mode": Key(_STRING, read_by=NOBODY),
+    "name": Key(_STRING, read_by=NOBODY),
+}
+_PORT = record_of(PORT_KEYS, {"": Record(required=("target",), defaults={"mode": "ingress", "protocol": "tcp"})})
+_PORTS = ListOf(_PORT, identity=_port_identity, spread=syntax.ports)
+
+MOUNT_KEYS: Keys = {
+    "type": Key(_choice("bind|volume|tmpfs|cluster|npipe|image"), "Type"),
+    "source": Key(_STRING, "Source"),
+    "target": Key(_kept(Scalar(syntax.container_path)), "Target"),
+    "read_only": Key(_BOOLEAN, "ReadOnly"),
+    "bind.recursive": Key(_choice("enabled|disabled|writable|readonly"), "BindOptions", _recursion),
+    "bind.propagation": Key(_STRING, "BindOptions.Propagation"),
+    "bind.create_host_path": Key(Scalar(syntax.boolean, omitted=(True,)), "BindOptions.CreateMountpoint"),
+    "bind.selinux": Key(_choice("z|Z"), "Relabel"),
+    "volume.labels": Key(_LABELS, "VolumeOptions.Labels"),
+    "volume.nocopy": Key(_BOOLEAN, "VolumeOptions.NoCopy"),
+    "volume.subpath": Key(_STRING, "VolumeOptions.Subpath"),
+    "tmpfs.mode": Key(_COUNT, "TmpfsOptions.Mode"),
+    "tmpfs.size": Key(_BYTES, "TmpfsOptions.SizeBytes", int),
+    "image.subpath": Key(_STRING, "ImageOptions.Subpath"),
+    "consistency": Key(_STRING, read_by=NOBODY),
+}
+_MOUNT = record_of(
+    MOUNT_KEYS, {"": Record(short=syntax.volume_mount, required=("type", "target"), finish=_finish_mount)}
 )
 
-SERVICE = Record(
+FILE_KEYS: Keys = {
+    "source": Key(_STRING, "Name"),
+    "target": Key(_STRING, "Target"),
+    "uid": Key(_STRING, "UID"),
+    "gid": Key(_STRING, "GID"),
+    "mode": Key(Scalar(syntax.file_mode), "Mode", lambda mode: int(mode, 8)),
+}
+_FILE_MOUNT = record_of(FILE_KEYS, {"": Record(short=syntax.keyed("source"), required=("source",))})
+_CONFIG_MOUNTS = ListOf(_FILE_MOUNT, identity=lambda mount: mount.get("target") or f"/{mount.get('source')}")
+_SECRET_MOUNTS = ListOf(replace(_FILE_MOUNT, finish=_finish_secret_mount), identity=itemgetter("target"))
+
+ENDPOINT_KEYS: Keys = {
+    "aliases": Key(_SET, "Aliases"),
+    "driver_opts": Key(_OPTIONS, "DriverOpts"),
+    "ipv4_address": Key(_STRING, "IPAMConfig.IPv4Address"),
+    "link_local_ips": Key(_SET, "IPAMConfig.LinkLocalIPs"),
+    "mac_address": Key(_STRING, "MacAddress"),
+    "priority": Key(_INTEGER, read_by=_CONTAINERS),
+    "gw_priority": Key(_INTEGER, ignored=_NEWER_ENGINE),
+    "interface_name": Key(_STRING, ignored=_NEWER_ENGINE),
+    "ipv6_address": Key(_STRING, ignored=ONLY_BRIDGES),
+}
+_ENDPOINTS = MapOf(record_of(ENDPOINT_KEYS, {"": Record(is_nullable=True)}), lambda name: (syntax.string(name), None))
+
+SERVICE_KEYS: Keys = {
+    # The process
+    "annotations": Key(_LABELS, "HostConfig.Annotations"),
+    "command": Key(_COMMAND, "Config.Cmd"),
+    "entrypoint": Key(_COMMAND, "Config.Entrypoint"),
+    "environment": Key(_VARIABLES, "Config.Env"),
+    "init": Key(_kept(_BOOLEAN), "HostConfig.Init"),
+    "labels": Key(_LABELS, "Config.Labels"),
+    "logging.driver": Key(_STRING, "HostConfig.LogConfig.Type"),
+    "logging.options": Key(_OPTIONS, "HostConfig.LogConfig.Config"),
+    "stdin_open": Key(_BOOLEAN, "Config.OpenStdin"),
+    "tty": Key(_BOOLEAN, "Config.Tty"),
+    "working_dir": Key(_STRING, "Config.WorkingDir"),
+    # Its health, end and restarts
+    "healthcheck.test": Key(Scalar(syntax.health_test, omitted=([],)), "Config.Healthcheck.Test"),
+    "healthcheck.disable": Key(_BOOLEAN, "Config.Healthcheck.Test", lambda _: ["NONE"]),
+    "healthcheck.interval": Key(_kept(_DURATION), "Config.Healthcheck.Interval", parse_nanoseconds),
+    "healthcheck.retries": Key(_kept(_COUNT), "Config.Healthcheck.Retries"),
+    "healthcheck.start_interval": Key(_kept(_DURATION), "Config.Healthcheck.StartInterval", parse_nanoseconds),
+    "healthcheck.start_period": Key(_kept(_DURATION), "Config.Healthcheck.StartPeriod", parse_nanoseconds),
+    "healthcheck.timeout": Key(_kept(_DURATION), "Config.Healthcheck.Timeout", parse_nanoseconds),
+    "restart": Key(_STRING, "HostConfig.RestartPolicy", _restart_policy),
+    "deploy.restart_policy.condition": Key(_STRING, "HostConfig.RestartPolicy", _restart_policy),
+    "deploy.restart_policy.max_attempts": Key(_kept(_COUNT), "HostConfig.RestartPolicy.MaximumRetryCount"),
+    "stop_grace_period": Key(_kept(_DURATION), "Config.StopTimeout", parse_seconds),
+    "stop_signal": Key(_STRING, "Config.StopSignal"),
+    # Its limits
+    "blkio_config.device_read_bps": Key(_RATES, "HostConfig.BlkioDeviceReadBps", _rates),
+    "blkio_config.device_read_iops": Key(_RATES, "HostConfig.BlkioDeviceReadIOps", _rates),
+    "blkio_config.device_write_bps": Key(_RATES, "HostConfig.BlkioDeviceWriteBps", _rates),
+    "blkio_config.device_write_iops": Key(_RATES, "HostConfig.BlkioDeviceWriteIOps", _rates),
+    "cpu_period": Key(_INTEGER, "HostConfig.CpuPeriod"),
+    "cpu_quota": Key(_INTEGER, "HostConfig.CpuQuota"),
+    "cpu_shares": Key(_INTEGER, "HostConfig.CpuShares", _shares),
+    "cpus": Key(_NUMBER, "HostConfig.NanoCpus", _nano_cpus),
+    "deploy.resources.limits.cpus": Key(_NUMBER, "HostConfig.NanoCpus", _nano_cpus),
+    "cpuset": Key(_STRING, "HostConfig.CpusetCpus"),
+    "mem_limit": Key(_BYTES, "HostConfig.Memory", int),
+    "deploy.resources.limits.memory": Key(_BYTES, "HostConfig.Memory", int),
+    "mem_reservation": Key(_BYTES, "HostConfig.MemoryReservation", int),
+    "deploy.resources.reservations.memory": Key(_BYTES, "HostConfig.MemoryReservation", int),
+    "mem_swappiness": Key(_BYTES, "HostConfig.MemorySwappiness", int),
+    "memswap_limit": Key(_BYTES, "HostConfig.MemorySwap", int),
+    "oom_kill_disable": Key(_BOOLEAN, "HostConfig.OomKillDisable"),
+    "oom_score_adj": Key(_INTEGER, "HostConfig.OomScoreAdj"),
+    "pids_limit": Key(_INTEGER, "HostConfig.PidsLimit"),
+    "deploy.resources.limits.pids": Key(_INTEGER, "HostConfig.PidsLimit"),
+    "ulimits": Key(_ULIMITS, "HostConfig.Ulimits", _ulimits),
+    # Its user, privileges and namespaces
+    "cap_add": Key(_SET, "HostConfig.CapAdd"),
+    "cap_drop": Key(_SET, "HostConfig.CapDrop"),
+    "cgroup": Key(_choice("host|private"), "HostConfig.CgroupnsMode"),
+    "device_cgroup_rules": Key(_SET, "HostConfig.DeviceCgroupRules"),
+    "devices": Key(_DEVICES, "HostConfig.Devices", _devices),
+    "group_add": Key(_SET, "HostConfig.GroupAdd"),
+    "ipc": Key(_STRING, "HostConfig.IpcMode"),
+    "pid": Key(_STRING, "HostConfig.PidMode"),
+    "privileged": Key(_BOOLEAN, "HostConfig.Privileged"),
+    "security_opt": Key(_SET, "HostConfig.SecurityOpt"),
+    "sysctls": Key(_LABELS, "HostConfig.Sysctls"),
+    "user": Key(_STRING, "Config.User"),
+    "userns_mode": Key(_STRING, "HostConfig.UsernsMode"),
+    "uts": Key(_STRING, "HostConfig.UTSMode"),
+    # Its network
+    "dns": Key(_SERVERS, "HostConfig.Dns"),
+    "dns_opt": Key(_SET, "HostConfig.DnsOptions"),
+    "dns_search": Key(_STRING_OR_SET, "HostConfig.DnsSearch"),
+    "domainname": Key(_STRING, "Config.Domainname"),
+    "expose": Key(_SET, "Config.ExposedPorts"),
+    "external_links": Key(_SET, read_by=_CONTAINERS),
+    "extra_hosts": Key(_EXTRA_HOSTS, "HostConfig.ExtraHosts", _hosts),
+    "hostname": Key(_STRING, "Config.Hostname"),
+    "links": Key(_SET, "HostConfig.Links"),
+    "mac_address": Key(_STRING, "Config.MacAddress"),
+    "network_mode": Key(_STRING, "HostConfig.NetworkMode"),
+    "networks": Key(_ENDPOINTS, "NetworkingConfig.EndpointsConfig", entries=ENDPOINT_KEYS),
+    "ports": Key(_PORTS, "HostConfig.PortBindings", entries=PORT_KEYS),
+    # Its files
+    "configs": Key(_CONFIG_MOUNTS, "Configs", entries=FILE_KEYS),
+    "read_only": Key(_BOOLEAN, "HostConfig.ReadonlyRootfs"),
+    "secrets": Key(_SECRET_MOUNTS, "Secrets", entries=FILE_KEYS),
+    "shm_size": Key(_BYTES, "HostConfig.ShmSize", int),
+    "tmpfs": Key(_STRING_OR_SET, "HostConfig.Tmpfs", _tmpfs_options),
+    "use_api_socket": Key(_BOOLEAN, read_by=_CONTAINERS),
+    "volumes": Key(ListOf(_MOUNT, identity=itemgetter("target")), "HostConfig.Mounts", entries=MOUNT_KEYS),
+    "volumes_from": Key(_SET, "HostConfig.VolumesFrom"),
+    # How the service is put together
+    "env_file": Key(ListOf(_ENV_FILE, identity=itemgetter("path"), short=syntax.as_list), read_by=LOADER),
+    "extends": Key(_EXTENDS, read_by=LOADER),
+    "label_file": Key(_STRING_OR_SET, read_by=LOADER),
+    "profiles": Key(_SET, read_by=LOADER),
+    # How its containers are made and started
+    "attach": Key(_kept(_BOOLEAN), read_by=_COMMANDS),
+    "container_name": Key(_STRING, read_by=_COMMANDS),
+    "depends_on": Key(_DEPENDENCIES, read_by=_COMMANDS),
+    "deploy.replicas": Key(_kept(_COUNT), read_by=_COMMANDS),
+    "develop.watch": Key(ListOf(_WATCH_RULE), read_by=_COMMANDS),
+    "image": Key(_STRING, read_by=_COMMANDS),
+    "post_start": Key(ListOf(_HOOK), read_by=_CONTAINERS),
+    "pre_start": Key(ListOf(_HOOK), read_by=_CONTAINERS),
+    "pre_stop": Key(ListOf(_HOOK), read_by=_CONTAINERS),
+    "pull_policy": Key(_PULL_POLICY, read_by=_COMMANDS),
+    "pull_refresh_after": Key(_STRING, read_by=_COMMANDS),
+    "scale": Key(_kept(_COUNT), read_by=_COMMANDS),
+    # Its build
+    "build.additional_contexts": Key(_LABELS, read_by=_BUILDER),
+    "build.args": Key(_VARIABLES, read_by=_BUILDER),
+    "build.context": Key(_STRING, read_by=_BUILDER),
+    "build.dockerfile": Key(_STRING, read_by=_BUILDER),
+    "build.dockerfile_inline": Key(_STRING, read_by=_BUILDER),
+    "build.extra_hosts": Key(_EXTRA_HOSTS, read_by=_BUILDER),
+    "build.labels": Key(_LABELS, read_by=_BUILDER),
+    "build.network": Key(_STRING, read_by=_BUILDER),
+    "build.no_cache": Key(_BOOLEAN, read_by=_BUILDER),
+    "build.pull": Key(_BOOLEAN, read_by=_BUILDER),
+    "build.secrets": Key(ListOf(_FILE_MOUNT), read_by=_BUILDER),
+    "build.shm_size": Key(_BYTES, read_by=_BUILDER),
+    "build.ssh": Key(_SSH_KEYS, read_by=_BUILDER),
+    "build.tags": Key(_SET, read_by=_BUILDER),
+    "build.target": Key(_STRING, read_by=_BUILDER),
+    # What has no effect, by reason
+    "blkio_config.weight": Key(_COUNT, ignored=_ALONE),
+    "blkio_config.weight_device": Key(_WEIGHTS, ignored=_ALONE),
+    "cgroup_parent": Key(_STRING, ignored=_ALONE),
+    "cpu_rt_period": Key(_INTEGER, ignored=_NO_REAL_TIME),
+    "cpu_rt_runtime": Key(_INTEGER, ignored=_NO_REAL_TIME),
+    "build.cache_from": Key(_STRINGS, ignored=_NOT_BUILT),
+    "build.cache_to": Key(_STRINGS, ignored=_NOT_BUILT),
+    "build.entitlements": Key(_STRINGS, ignored=_NOT_BUILT),
+    "build.no_cache_filter": Key(_STRING_OR_SET, ignored=_NOT_BUILT),
+    "build.platforms": Key(_STRINGS, ignored=_NOT_BUILT),
+    "build.privileged": Key(_BOOLEAN, ignored=_NOT_BUILT),
+    "build.provenance": Key(_TEXT, ignored=_NOT_BUILT),
+    "build.sbom": Key(_TEXT, ignored=_NOT_BUILT),
+    "build.ulimits": Key(_ULIMITS, ignored=_NOT_BUILT),
+    "build.isolation": Key(_STRING, ignored=_WINDOWS),
+    "cpu_count": Key(_INTEGER, ignored=_WINDOWS),
+    "cpu_percent": Key(_NUMBER, ignored=_WINDOWS),
+    "credential_spec": Key(Record(_each(_STRING, "config file registry")), ignored=_WINDOWS),
+    "isolation": Key(_STRING, ignored=_WINDOWS),
+    "deploy.endpoint_mode": Key(_STRING, ignored=_SWARM),
+    "deploy.labels": Key(_LABELS, ignored=_SWARM),
+    "deploy.mode": Key(_STRING, ignored=_SWARM),
+    "deploy.placement": Key(_PLACEMENT, ignored=_SWARM),
+    "deploy.rollback_config": Key(_UPDATE, ignored=_SWARM),
+    "deploy.resources.reservations.cpus": Key(_NUMBER, ignored=_SWARM),
+    "deploy.resources.reservations.generic_resources": Key(_GENERIC_RESOURCES, ignored=_SWARM),
+    "deploy.restart_policy.delay": Key(_kept(_DURATION), ignored=_SWARM),
+    "deploy.restart_policy.window": Key(_kept(_DURATION), ignored=_SWARM),
+    "deploy.update_config": Key(_UPDATE, ignored=_SWARM),
+    "deploy.resources.reservations.devices": Key(
+        ListOf(replace(_DEVICE_REQUEST, required=("capabilities",))), ignored=_NO_GPUS
+    ),
+    "gpus": Key(ListOf(_DEVICE_REQUEST, short=lambda gpus: [{}] if gpus == "all" else gpus), ignored=_NO_GPUS),
+    "models": Key(_MODELS, ignored=_NO_PLUGINS),
+    "provider": Key(_PROVIDER, ignored=_NO_PLUGINS),
+    "platform": Key(_STRING, ignored="images run on this machine's platform"),
+    "runtime": Key(_STRING, ignored="the node chooses the OCI runtime"),
+    "storage_opt": Key(_OPTIONS, ignored="writable layers have no quota"),
+}
+SERVICE = record_of(
+    SERVICE_KEYS,
     {
-        **_each(_STRING, "cgroup_parent container_name cpuset domainname hostname image ipc isolation mac_address"),
-        **_each(_STRING, "network_mode pid platform pull_refresh_after restart runtime stop_signal user userns_mode"),
-        **_each(_STRING, "uts working_dir"),
-        **_each(_BOOLEAN, "oom_kill_disable privileged read_only stdin_open tty use_api_socket"),
-        **_each(_kept(_BOOLEAN), "attach init"),
-        **_each(_INTEGER, "cpu_count cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares oom_score_adj"),
-        **_each(_NUMBER, "cpu_percent cpus"),
-        **_each(_BYTES, "mem_limit mem_reservation mem_swappiness memswap_limit shm_size"),
-        **_each(_SET, "cap_add cap_drop device_cgroup_rules dns_opt expose external_links group_add links profiles"),
-        **_each(_SET, "security_opt volumes_from"),
-        **_each(_STRING_OR_SET, "dns_search label_file tmpfs"),
-        **_each(_LABELS, "annotations labels sysctls"),
-        **_each(_COMMAND, "command entrypoint"),
-        **_each(ListOf(_HOOK), "pre_start post_start pre_stop"),
-        "blkio_config": _BLOCK_IO,
-        "build": _BUILD,
-        "cgroup": _choice("host|private"),
-        "configs": ListOf(_FILE_MOUNT, identity=lambda mount: mount.get("target") or f"/{mount.get('source')}"),
-        "credential_spec": Record(_each(_STRING, "config file registry")),
-        "depends_on": MapOf(
-            _DEPENDENCY, lambda name: (syntax.string(name), {"condition": "service_started", "required": True})
-        ),
-        "deploy": _DEPLOY,
-        "develop": Record({"watch": ListOf(_WATCH_RULE)}, is_nullable=True),
-        "devices": ListOf(
-            Record(_each(_STRING, "source target permissions"), short=syntax.device, required=("source",)),
-            identity=lambda device: device.get("target"),
-        ),
-        "dns": replace(_STRING_OR_SET, spread=lambda server: [server] if server else []),
-        "env_file": ListOf(_ENV_FILE, identity=itemgetter("path"), short=syntax.as_list),
-        "environment": _VARIABLES,
-        "extends": Record(_each(_STRING, "service file"), short=syntax.keyed("service"), required=("service",)),
-        "extra_hosts": _EXTRA_HOSTS,
-        "gpus": ListOf(_DEVICE_REQUEST, short=lambda gpus: [{}] if gpus == "all" else gpus),
-        "healthcheck": _HEALTHCHECK,
-        "logging": _Logging({"driver": _STRING, "options": _OPTIONS}),
-        "models": MapOf(
-            Record(_each(_STRING, "endpoint_var model_var"), is_nullable=True), lambda name: (syntax.string(name), None)
-        ),
-        "networks": MapOf(_ATTACHMENT, lambda name: (syntax.string(name), None)),
-        "pids_limit": _INTEGER,
-        "ports": ListOf(
-            _PORT,
-            identity=lambda port: (port.get("host_ip", "0.0.0.0"), *map(port.get, ("published", "target", "protocol"))),  # noqa: S104 - only compared
-            spread=syntax.ports,
-        ),
-        "provider": Record({"type": _STRING, "options": MapOf(ListOf(_TEXT, short=syntax.as_list))}),
-        "pull_policy": _choice("always|never|build|if_not_present|missing|refresh|daily|weekly|every_[0-9wdhms]+"),
-        "scale": _kept(_COUNT),
-        "secrets": ListOf(replace(_FILE_MOUNT, finish=_finish_secret_mount), identity=itemgetter("target")),
-        "stop_grace_period": _kept(_DURATION),
-        "storage_opt": _OPTIONS,
-        "ulimits": _ULIMITS,
-        "volumes": ListOf(_MOUNT, identity=itemgetter("target")),
+        "": Record(defaults={"command": None, "entrypoint": None}),
+        "build": Record(short=syntax.keyed("context"), finish=_finish_build),
+        "deploy": Record(defaults={"resources": {}, "placement": {}}, is_nullable=True),
+        "develop": Record(is_nullable=True),
+        "logging": _Logging(),
     },
-    defaults={"command": None, "entrypoint": None},
 )
 
+POOL_KEYS: Keys = {
+    "aux_addresses": Key(_OPTIONS, "AuxiliaryAddresses"),
+    "gateway": Key(_STRING, "Gateway"),
+    "ip_range": Key(_STRING, "IPRange"),
+    "subnet": Key(_STRING, "Subnet"),
+}
+NETWORK_KEYS: Keys = {
+    "name": Key(_STRING, "Name"),
+    "attachable": Key(_BOOLEAN, "Attachable"),
+    "driver_opts": Key(_OPTIONS, "Options"),
+    "internal": Key(_BOOLEAN, "Internal"),
+    "labels": Key(_LABELS, "Labels"),
+    "external": Key(_BOOLEAN, read_by=_COMMANDS),
+    "ipam.config": Key(_AddressPools(record_of(POOL_KEYS)), read_by=_CONTAINERS),
+    "driver": Key(_STRING, ignored=ONLY_BRIDGES),
+    "enable_ipv4": Key(_kept(_BOOLEAN), ignored=ONLY_BRIDGES),
+    "enable_ipv6": Key(_kept(_BOOLEAN), ignored=ONLY_BRIDGES),
+    "ipam.driver": Key(_STRING, ignored=ONLY_BRIDGES),
+    "ipam.options": Key(_OPTIONS, ignored=ONLY_BRIDGES),
+}
+_NETWORK = record_of(NETWORK_KEYS, {"": Record(short=syntax.external_resource, is_nullable=True)})
 _RESOURCE = {"name": _STRING, "external": _BOOLEAN, "labels": _LABELS, "driver": _STRING, "driver_opts": _OPTIONS}
-_ADDRESS_POOL = Record({**_each(_STRING, "subnet ip_range gateway"), "aux_addresses": _OPTIONS})
-_NETWORK = Record(
-    {
-        **_RESOURCE,
-        **_each(_BOOLEAN, "internal attachable"),
-        **_each(_kept(_BOOLEAN), "enable_ipv4 enable_ipv6"),
-        "ipam": Record({"driver": _STRING, "config": _AddressPools(_ADDRESS_POOL), "options": _OPTIONS}),
-    },
-    short=syntax.external_resource,
-    is_nullable=True,
-)
 _VOLUME = Record(_RESOURCE, short=syntax.external_resource, finish=_finish_volume, is_nullable=True)
 _SECRET = Record(
     {**_RESOURCE, **_each(_STRING, "file environment template_driver")},

@@ -6,7 +6,7 @@ No method changes its arguments, so documents may share parts.
 import json
 import re
 from collections.abc import Callable, Hashable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from sextant._project.errors import DevError
@@ -220,7 +220,7 @@ class Record(Shape):
     ``short`` turns any other syntax into a mapping, and ``finish`` checks or adjusts the completed one.
     """
 
-    fields: Mapping[str, Shape]
+    fields: Mapping[str, Shape] = field(default_factory=dict)
     short: Callable[[Any], Any] | None = None
     required: tuple[str, ...] = ()
     defaults: JSONObject = field(default_factory=dict)
@@ -265,6 +265,49 @@ class Record(Shape):
 
     def is_omitted(self, value: Any) -> bool:
         return value is None
+
+
+class Key(NamedTuple):
+    """A key of a Compose file: how it is written, and what becomes of it.
+
+    It has exactly one of ``field``, ``read_by`` and ``ignored``.
+    """
+
+    shape: Shape
+    field: str = ""
+    """The path of the field in Docker's model that gets the value. Of two keys for one field, the later counts."""
+    convert: Callable[[Any], Any] | None = None
+    """What turns the value into that of the field. It must accept whatever ``shape`` does."""
+    entries: "Keys | None" = None
+    """If the value is a list or mapping of records, the keys by which each is translated."""
+    read_by: str = ""
+    """What honours a key for which Docker's model has no field."""
+    ignored: str = ""
+    """Why the key has no effect, for the warning."""
+
+
+Keys = Mapping[str, Key]
+"""The keys of a record, by their dotted paths."""
+
+
+def record_of(keys: Keys, records: Mapping[str, Record] | None = None, path: str = "") -> Record:
+    """Return the shape of a record with ``keys``, in which a path such as ``deploy.mode`` makes a nested record.
+
+    ``records`` has the options of those records that need any, by path. That of the outermost is "".
+    """
+    shapes: dict[str, Shape] = {}
+    nested: dict[str, dict[str, Key]] = {}
+    for dotted, key in keys.items():
+        name, _, rest = dotted.partition(".")
+        if rest:
+            nested.setdefault(name, {})[rest] = key
+        else:
+            shapes[name] = key.shape
+    for name, inner in nested.items():
+        shapes[name] = record_of(inner, records, f"{path}.{name}" if path else name)
+    if records and path in records:
+        return replace(records[path], fields=shapes)
+    return Record(shapes)
 
 
 def _expand(shape: Shape, value: Any, at: Location) -> Any:

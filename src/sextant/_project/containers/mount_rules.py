@@ -1,4 +1,4 @@
-"""What a service may mount of this machine, for containers and workloads alike. This imports little of ``dev``."""
+"""What a service may mount of this machine, for containers and workloads alike."""
 
 import os
 import posixpath
@@ -113,6 +113,17 @@ def _holds_no_data(source: Path) -> bool:
         return source.is_socket() or source.is_char_device()
     except OSError:  # the user may not look, so it could be a folder
         return False
+
+
+def bound_folder(volume: JSONObject, boundary: Boundary) -> Path | None:
+    """Return the folder that a volume's definition binds with ``o: bind``. Such a volume is a bind mount."""
+    device = volume.get("driver_opts", {}).get("device")
+    return boundary.root / device if device and "bind" in mount_flags(volume) else None
+
+
+def mount_flags(volume: JSONObject) -> list[str]:
+    """Return the options of ``mount`` in a volume's definition, such as ``bind`` and ``ro``."""
+    return str(volume.get("driver_opts", {}).get("o", "")).split(",")
 
 
 def is_stored_elsewhere(volume: JSONObject) -> bool:

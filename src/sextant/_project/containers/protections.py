@@ -1,14 +1,11 @@
-"""Settings of a service that containers and workloads read alike. This imports little of ``dev``."""
+"""The isolation that a service may ask for, and that neither its containers nor its workloads can have."""
 
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from sextant._docker.model import restarts
-from sextant._project.errors import DevError
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 
-_SYNONYMS = {"none": "no", "false": "no", "any": "always"}
 _WITHOUT_SANDBOX = {
     "runtime": r"|runc|crun|nvidia|amd|habana|io\.containerd\.runc\.v[12]",
     "isolation": "|default|process",
@@ -18,22 +15,6 @@ _WITHOUT_SANDBOX = {
 _ICC = "com.docker.network.bridge.enable_icc"
 _SELINUX = Path("/sys/fs/selinux/enforce")
 _APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
-
-
-def restart_policy(key: str, service: JSONMapping) -> JSONObject:
-    """Return Docker's ``RestartPolicy``, whose name is "" if none is given."""
-    deployed = (service.get("deploy") or {}).get("restart_policy") or {}
-    text = deployed.get("condition", "any") if deployed else service.get("restart", "")
-    name, _, limit = text.partition(":")
-    name = _SYNONYMS.get(name, name)
-    if name not in ("", *restarts.NAMES) or (limit and not limit.isdecimal()):
-        raise DevError(f"service {key}: restart is {text!r}, not no, always, on-failure or unless-stopped")
-    return {"Name": name, "MaximumRetryCount": deployed.get("max_attempts", int(limit[:9] or 0))}
-
-
-def ulimit(name: str, value: JSONObject | int) -> JSONObject:
-    soft, hard = (value.get("soft", 0), value.get("hard", 0)) if isinstance(value, dict) else (value, value)
-    return {"Name": name, "Soft": soft, "Hard": hard}
 
 
 def split_security_option(text: str) -> tuple[str, str]:

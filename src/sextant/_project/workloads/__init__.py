@@ -1,1 +1,1 @@
-"""Translates the model of a Compose project into source folders and Kubernetes objects."""
+"""Expresses a Compose project, with its services in Docker's model, as source folders and Kubernetes objects."""

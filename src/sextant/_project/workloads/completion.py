@@ -12,7 +12,7 @@ from sextant._project.workloads import docker_view, volumes
 from sextant._project.workloads.health import add_health_probes, limit_start
 from sextant._project.workloads.isolation import INTERNAL_LABELS
 from sextant._project.workloads.service import fill_from_image
-from sextant._project.workloads.translation import Deferred, Translation
+from sextant._project.workloads.translation import ImageDependentSettings, Translation
 from sextant.api import docker_annotations
 from sextant.api._workloads.templates import pod_template
 from sextant.cri.annotations import DOCKER_SOCKET
@@ -46,39 +46,39 @@ def complete(
     ``built`` has the images' configs by source, and ``pulled`` by image name. New claims are appended to ``objects``.
     """
 
-    def config_of(deferred: Deferred) -> JSONMapping | None:
-        return built.get(deferred.source) if deferred.source else pulled.get(deferred.image)
+    def config_of(settings: ImageDependentSettings) -> JSONMapping | None:
+        return built.get(settings.source) if settings.source else pulled.get(settings.image)
 
     warnings = []
     for obj in _own_workloads(translation, objects):
         name, template = obj["metadata"]["name"], obj["spec"]["template"]
-        deferred = translation.deferred[name]
-        config = config_of(deferred)
-        if config is None and not deferred.source:
-            warnings.append(f"service {name}: any VOLUME and HEALTHCHECK of {deferred.image} are unknown and ignored")
+        settings = translation.deferred[name]
+        config = config_of(settings)
+        if config is None and not settings.source:
+            warnings.append(f"service {name}: any VOLUME and HEALTHCHECK of {settings.image} are unknown and ignored")
         config = config or {}
         container = template["spec"]["containers"][0]
-        add_health_probes(container, deferred.healthcheck, config, is_awaited=deferred.is_health_awaited)
+        add_health_probes(container, settings.healthcheck, config, is_awaited=settings.is_health_awaited)
         if node:
-            limit_start(template, deferred.healthcheck, config)
+            limit_start(template, settings.healthcheck, config)
             _ask_for_docker_network(template)
             docker_view.add_image(obj, config)
             workloads.keep_files(obj, container)
         may_complete = docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED)
-        if runs_the_images_server(container, config) and not deferred.has_restart_policy:
+        if runs_the_images_server(container, config) and not settings.has_restart_policy:
             workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)
-        elif may_complete and not deferred.has_restart_policy:
+        elif may_complete and not settings.has_restart_policy:
             warnings.append(f"service {name}: it has no 'restart', but unlike in Compose it runs again if it fails")
-        for lender, read_only in [*deferred.lenders.items(), (name, False)]:
-            owner = translation.deferred[lender]
+        for other, read_only in [*settings.volumes_from.items(), (name, False)]:
+            owner = translation.deferred[other]
             claims = _add_image_volumes(obj, owner, config_of(owner) or {}, is_local=bool(node), read_only=read_only)
             objects += [claim for claim in claims if claim not in objects]
         volumes.keep_one_writer(obj)
-        if deferred.is_internal:
+        if settings.is_internal:
             workloads.section(template, "metadata", "labels").update(INTERNAL_LABELS)
         if any(one["mountPath"] in _ABOVE_TOKEN and "readOnly" in one for one in container.get("volumeMounts", ())):
             template["spec"]["automountServiceAccountToken"] = False
-        warnings += [f"service {name}: {text}" for text in _place(template, deferred, config, node)]
+        warnings += [f"service {name}: {text}" for text in _place(template, settings, config, node)]
     return warnings
 
 
@@ -177,18 +177,18 @@ def runs_the_images_server(container: JSONMapping, config: JSONMapping) -> bool:
 
 
 def _add_image_volumes(
-    obj: JSONObject, deferred: Deferred, config: JSONMapping, *, is_local: bool, read_only: bool
+    obj: JSONObject, settings: ImageDependentSettings, config: JSONMapping, *, is_local: bool, read_only: bool
 ) -> list[JSONObject]:
-    """Mount a volume at each ``VOLUME`` of the image of ``deferred`` that has none, and return the claims."""
+    """Mount a volume at each ``VOLUME`` of the image of ``settings`` that has none, and return the claims."""
     template, claims = obj["spec"]["template"], []
     mounted = {mount["mountPath"] for mount in template["spec"]["containers"][0].get("volumeMounts", ())}
     declared = {posixpath.normpath("/" + path.lstrip("/")) for path in config.get("Volumes") or ()}
     for target in sorted(declared - mounted - {"/"}):
         replicas = obj["spec"].get("replicas", obj["spec"].get("parallelism", 1))
         volume = volumes.anonymous_volume(
-            deferred.volume_prefix, target, is_built=bool(deferred.source), replicas=replicas
+            settings.volume_prefix, target, is_built=bool(settings.source), replicas=replicas
         )
-        if not is_local and deferred.source:
+        if not is_local and settings.source:
             continue  # an empty volume would hide the files that were built
         volumes.add_mount(template, volume, target, read_only=read_only)
         if is_local:
@@ -199,14 +199,16 @@ def _add_image_volumes(
     return claims
 
 
-def _place(template: JSONObject, deferred: Deferred, config: JSONMapping, node: LocalNode | None) -> Iterator[str]:
+def _place(
+    template: JSONObject, settings: ImageDependentSettings, config: JSONMapping, node: LocalNode | None
+) -> Iterator[str]:
     """Adapt a pod to the node, and yield warnings."""
     pod = template["spec"]
-    if deferred.gateway_names and node and not node.is_rootless:
-        pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": deferred.gateway_names}]
-    elif deferred.gateway_names:
-        yield f"ignoring extra_hosts {', '.join(deferred.gateway_names)}: host-gateway needs a local cluster with root"
-    if node and node.is_rootless and deferred.source and (user := _become_folder_owner(template, config)):
+    if settings.gateway_names and node and not node.is_rootless:
+        pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": settings.gateway_names}]
+    elif settings.gateway_names:
+        yield f"ignoring extra_hosts {', '.join(settings.gateway_names)}: host-gateway needs a local cluster with root"
+    if node and node.is_rootless and settings.source and (user := _become_folder_owner(template, config)):
         yield f"it runs as root instead of {user}: without root on this machine, only that is you in a bind mount"
 
 

@@ -5,8 +5,10 @@ What the view shows of a service is on its workload, not on its pods, so that ad
 
 import json
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
+from sextant._project.containers.model import ENDPOINTS
 from sextant._project.containers.mount_rules import VIEW_NOTE, allowed_engine_socket, is_replaced_socket
 from sextant._project.sources.boundary import Boundary
 from sextant._project.workloads.network import Ports
@@ -18,10 +20,10 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 _EXPOSED_PORT = re.compile(r"([0-9]{1,5})(/[a-z]+)?")
 
 
-def is_wanted(document: JSONMapping, boundary: Boundary) -> bool:
+def is_wanted(services: Iterable[Service], boundary: Boundary) -> bool:
     """Whether a service of the project gets the view."""
-    mounts = (mount for service in document["services"].values() for mount in service.get("volumes", ()))
-    sources = (Path(mount["source"]) for mount in mounts if mount["type"] == "bind")
+    mounts = (mount for service in services for mount in service.model.get("HostConfig.Mounts", ()))
+    sources = (Path(mount.get("Source")) for mount in mounts if mount.get("Type") == "bind")
     return any(is_replaced_socket(source, boundary) for source in sources) and not allowed_engine_socket(boundary)
 
 
@@ -32,9 +34,9 @@ def mount(service: Service, target: str) -> None:
 
 def take_description(service: Service, document: JSONMapping, ports: Ports) -> dict[str, str]:
     """Return the annotation that puts a service's workload into the view."""
-    networks = [document["networks"][key]["name"] for key in document["services"][service.key].get("networks", ())]
+    networks = [document["networks"][key]["name"] for key in service.model.get(ENDPOINTS, ())]
     description = {
-        "labels": {key: value or "" for key, value in service.take("labels", {}).items()},
+        "labels": {key: value or "" for key, value in service.take_field("Config.Labels", {}).items()},
         "networks": networks or ["host" if service.pod.get("hostNetwork") else "bridge"],
         "ports": [f"{number}/{protocol.lower()}" for number, protocol in ports.listed],
     }

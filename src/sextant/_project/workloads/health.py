@@ -5,17 +5,22 @@ service waits for it; elsewhere a failure is reported in the pod's events and ha
 """
 
 from sextant._docker.model import health
+from sextant._project.containers.model import translate_service
 from sextant._project.manifests import workloads
+from sextant._project.workloads.service import Service
 from sextant.api.docker_annotations import UNHEALTHY_AFTER
-from sextant.foundation.go.durations import parse_nanoseconds
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
-_DURATION_KEYS = {
-    "Interval": "interval",
-    "Timeout": "timeout",
-    "StartPeriod": "start_period",
-    "StartInterval": "start_interval",
-}
+_FIELDS = ("Test", "Interval", "Timeout", "StartPeriod", "StartInterval", "Retries")
+"""The fields of ``Healthcheck`` that probes express."""
+
+
+def take_healthcheck(service: Service) -> JSONObject:
+    """Return a service's ``healthcheck`` as it is written. It is final only once the image is known."""
+    healthcheck = dict(service.unread.get("healthcheck", {}))
+    for field in _FIELDS:
+        service.take_field(f"Config.Healthcheck.{field}")
+    return healthcheck
 
 
 def add_health_probes(container: JSONObject, healthcheck: JSONMapping, image: JSONMapping, *, is_awaited: bool) -> None:
@@ -31,8 +36,5 @@ def limit_start(template: JSONObject, healthcheck: JSONMapping, image: JSONMappi
 
 
 def _check(healthcheck: JSONMapping, image: JSONMapping) -> health.Check | None:
-    if healthcheck.get("disable"):
-        return None
-    own = {"Test": healthcheck.get("test"), "Retries": healthcheck.get("retries")}
-    own |= {field: parse_nanoseconds(healthcheck.get(key, "0s")) for field, key in _DURATION_KEYS.items()}
+    own = translate_service({"healthcheck": healthcheck}).get("Config.Healthcheck", {})
     return health.Check.of({"Healthcheck": health.inherit(own, image), "Shell": image.get("Shell")})

@@ -8,6 +8,7 @@ The same goes for a namespace that has joined one of its networks. There, a stra
 from collections.abc import Iterable, Iterator
 
 from sextant._project.containers import protections
+from sextant._project.containers.model import Fields, translate_service
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import ONE_OFF_LABEL, resource_name
 from sextant.api.docker_annotations import BEST_EFFORT, NETWORK_LABEL, SHARED_NETWORK
@@ -71,14 +72,13 @@ def internal_policy(project: str) -> JSONObject:
     return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
-def refusal_of_workload(document: JSONMapping, key: str) -> str:
+def refusal_of_workload(document: JSONMapping, key: str, model: Fields) -> str:
     """Return why a service must not run as a workload, or "" if it may."""
-    service = document["services"][key]
-    if lacking := list(protections.impossible_protections(service, document)):
+    if lacking := list(protections.impossible_protections(document["services"][key], document)):
         return protections.describe_unprotected(key, lacking)
-    if _has_guarded_network(service, document):
-        lacking.append(f"network_mode {service['network_mode']}")
-    for text in service.get("security_opt", ()):
+    if _has_guarded_network(model, document):
+        lacking.append(f"network_mode {model.get('HostConfig.NetworkMode')}")
+    for text in model.get("HostConfig.SecurityOpt", ()):
         kind, profile = protections.split_security_option(text)
         is_enforced = kind == "seccomp" or (kind == "apparmor" and protections.has_apparmor())
         if is_enforced and profile not in ("unconfined", "docker-default"):
@@ -87,11 +87,11 @@ def refusal_of_workload(document: JSONMapping, key: str) -> str:
     return f"{protections.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
 
 
-def _has_guarded_network(service: JSONMapping, document: JSONMapping) -> bool:
+def _has_guarded_network(model: Fields, document: JSONMapping) -> bool:
     """Whether a service has no network, or that of a container which may be its VPN or firewall."""
-    kind, _, name = service.get("network_mode", "").partition(":")
+    kind, _, name = model.get("HostConfig.NetworkMode", "").partition(":")
     if kind != "service" or name not in document["services"]:
         return kind in ("none", "disabled", "container")
-    donor = document["services"][name]
-    may_filter = bool(donor.keys() & {"cap_add", "privileged"})
-    return may_filter or is_internal(document, name) or _has_guarded_network(donor, document)
+    other = translate_service(document["services"][name])
+    may_filter = bool(other.get("HostConfig.CapAdd") or other.get("HostConfig.Privileged"))
+    return may_filter or is_internal(document, name) or _has_guarded_network(other, document)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from sextant._docker.model import restarts
-from sextant._project.containers.protections import restart_policy
+from sextant._project.containers.model import lookup, replica_count, restart_policy
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.workloads.service import Service
 from sextant._project.workloads.volumes import keep_one_writer
@@ -15,38 +15,35 @@ RESTARTS_AFTER_SUCCESS = "restart is approximated: a container that exits with 0
 
 
 def take_replicas(service: Service) -> int:
-    return int(service.take("deploy.replicas", service.take("scale", 1)))
+    replicas = replica_count(service.unread)
+    service.take("deploy.replicas")
+    service.take("scale")
+    return replicas
 
 
 def is_one_off(service: Service) -> bool:
     """Whether a service is known to end, and so becomes a Job."""
-    mode = (service.unread.get("deploy") or {}).get("mode", "")
+    mode = lookup(service.unread, "deploy.mode") or ""
     return "service_completed_successfully" in service.awaited or mode.endswith("-job")
 
 
 def has_restart_policy(service: Service) -> bool:
-    return bool(service.unread.get("restart") or (service.unread.get("deploy") or {}).get("restart_policy"))
+    return bool(service.model.get("HostConfig.RestartPolicy"))
 
 
 def take_workload(service: Service, services: Mapping[str, Service], replicas: int, *, is_local: bool) -> JSONObject:
     """Return the Job or Deployment of a service whose pod template is complete."""
-    policy = _take_restart(service)
+    service.take_field("HostConfig.RestartPolicy")
+    policy = restart_policy(service.key, service.model)
     if is_one_off(service):
-        service.pod["restartPolicy"] = "Never"
-        limit = restarts.backoff_limit(policy)
-        spec = {"backoffLimit": limit} | ({} if replicas == 1 else {"completions": replicas, "parallelism": replicas})
-        workload: JSONObject = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {}, "spec": spec}
+        workload = _job(service, policy, replicas)
     else:
-        selector = {"matchLabels": dict(service.template["metadata"]["labels"])}
-        workload = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": {"selector": selector}}
-        workload["spec"] |= {} if replicas == 1 else {"replicas": replicas}
-        if service.is_exact or not service.source or service.pod.get("hostNetwork"):
-            workload["spec"]["strategy"] = {"type": "Recreate"}
+        workload = _deployment(service, replicas)
         if is_local:
             _ask_for_policy(service, policy)
         else:
             _warn_of_policy(service, policy)
-    if (service.unread.get("deploy") or {}).get("mode") in ("replicated", "replicated-job"):
+    if lookup(service.unread, "deploy.mode") in ("replicated", "replicated-job"):
         service.take("deploy.mode")
     workload["metadata"] = {
         "name": service.name,
@@ -55,6 +52,24 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
     workload["spec"]["template"] = service.template
     keep_one_writer(workload)
     return workload
+
+
+def _job(service: Service, policy: JSONObject, replicas: int) -> JSONObject:
+    service.pod["restartPolicy"] = "Never"
+    spec = {"backoffLimit": restarts.backoff_limit(policy)}
+    if replicas != 1:
+        spec |= {"completions": replicas, "parallelism": replicas}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {}, "spec": spec}
+
+
+def _deployment(service: Service, replicas: int) -> JSONObject:
+    spec: JSONObject = {"selector": {"matchLabels": dict(service.template["metadata"]["labels"])}}
+    if replicas != 1:
+        spec["replicas"] = replicas
+    is_built_by_dev = bool(service.source) and not service.is_exact
+    if not is_built_by_dev or service.pod.get("hostNetwork"):
+        spec["strategy"] = {"type": "Recreate"}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": spec}
 
 
 def _ask_for_policy(service: Service, policy: JSONObject) -> None:
@@ -76,13 +91,6 @@ def _warn_of_policy(service: Service, policy: JSONObject) -> None:
         service.warn("restart is approximated: a container that fails is started again, without a limit")
     if policy["Name"] in ("no", "on-failure"):
         service.warn(RESTARTS_AFTER_SUCCESS)
-
-
-def _take_restart(service: Service) -> JSONObject:
-    policy = restart_policy(service.key, service.unread)
-    for key in ("restart", "deploy.restart_policy.condition", "deploy.restart_policy.max_attempts"):
-        service.take(key)
-    return policy
 
 
 def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:

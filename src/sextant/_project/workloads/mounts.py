@@ -1,21 +1,25 @@
-"""Translates a service's volumes, bind mounts, tmpfs mounts, secrets and configs."""
+"""Expresses a service's mounts, secrets and configs as the volumes of its pod.
+
+A named volume becomes a claim, and a tmpfs an emptyDir in memory. A bind mount is a subPath of a hostPath, which only
+the local cluster has. A secret or config is copied into a Secret or ConfigMap. A later mount replaces an earlier one at
+the same path, and the order is: the mounts of ``volumes_from``, the service's own, its tmpfs mounts, and its files.
+"""
 
 import base64
-import copy
 import os
 import posixpath
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
 from sextant._project.compose_file.syntax import byte_size
 from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.model import FILE_FIELDS, Fields, file_target, translate_service
 from sextant._project.containers.mount_rules import MAX_FILE_BYTES
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.workloads import docker_view, volumes
-from sextant._project.workloads.service import Service, fill_from_image, list_in_annotation, take, unread_keys
+from sextant._project.workloads.service import Part, Service, fill_from_image, list_in_annotation, unread_keys
 from sextant.api import docker_annotations
 from sextant.api._projects import VOLUME_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
@@ -30,6 +34,17 @@ class MissingMount:
     service: str
     target: str
     problem: str
+
+
+class _Mount(Part):
+    """One of a service's ``Mounts``. ``owner`` is the key of the service that declares it."""
+
+    def __init__(self, model: Fields, owner: str, *, is_read_only: bool) -> None:
+        super().__init__(model)
+        self.owner = owner
+        self.kind: str = self.take_field("Type")
+        self.target: str = self.take_field("Target")
+        self.is_read_only: bool = self.take_field("ReadOnly", default=False) or is_read_only
 
 
 class Mounter:
@@ -53,44 +68,46 @@ class Mounter:
 
     def mount_all(self, service: Service, replicas: int) -> None:
         self.bind_mounts[service.key] = []
-        service.take("volumes")
-        entries = {entry["target"]: (lender, entry) for lender, entry in self._entries(service, service.key)}
-        service.take("volumes_from")
-        sourced = [target for target, (lender, entry) in entries.items() if lender == service.key and "source" in entry]
-        for target, (lender, entry) in entries.items():
-            kind, read_only = entry.pop("type"), entry.pop("read_only", False)
-            if not target.startswith("/") or target == "/":
-                problem = f"the mount at {target!r}, which must be an absolute path other than /"
-                self._leave_out(service, target, problem, read_only=read_only)
-                continue
-            del entry["target"]
-            entry.pop("consistency", None)  # it concerns Docker for Mac alone
-            if kind == "volume":
-                self._volume(service, entry, target, lender, replicas, read_only=read_only)
-            elif kind == "bind":
-                self._bind(service, Path(entry.pop("source")), entry, target, read_only=read_only)
-            elif kind == "tmpfs":
-                _tmpfs(service, target, take(entry, "tmpfs.size"), read_only=read_only)
-            else:
-                problem = f"the mount at {target}, which has the type {kind}"
-                self._leave_out(service, target, problem, read_only=read_only or kind == "image")
-                continue
-            service.warn_of_unread(entry, "volumes.")
-        lasting = [mount for mount in _mounts(service) if mount["mountPath"] in sourced]
+        service.take_field("HostConfig.Mounts")
+        service.take_field("HostConfig.VolumesFrom")
+        mounts = {mount.target: mount for mount in self._mounts_of(service)}
+        for mount in mounts.values():
+            self._mount(service, mount, replicas)
+        with_source = [one.target for one in mounts.values() if one.owner == service.key and one.model.get("Source")]
+        lasting = [mount for mount in _mounts(service) if mount["mountPath"] in with_source]
         self._mount_others(service)
-        for mount in (mount for mount in lasting if mount not in _mounts(service)):
-            problem = f"the mount at {mount['mountPath']}, where a secret or config is mounted too"
-            self._leave_out(service, mount["mountPath"], problem, read_only="readOnly" in mount)
+        for hidden in (mount for mount in lasting if mount not in _mounts(service)):
+            problem = f"the mount at {hidden['mountPath']}, where a secret or config is mounted too"
+            self._leave_out(service, hidden["mountPath"], problem, read_only="readOnly" in hidden)
+
+    def _mount(self, service: Service, mount: _Mount, replicas: int) -> None:
+        target, read_only = mount.target, mount.is_read_only
+        if not target.startswith("/") or target == "/":
+            problem = f"the mount at {target!r}, which must be an absolute path other than /"
+            self._leave_out(service, target, problem, read_only=read_only)
+            return
+        if mount.kind == "volume":
+            self._volume(service, mount, replicas)
+        elif mount.kind == "bind":
+            source = Path(mount.take_field("Source"))
+            self._bind(service, source, target, read_only=read_only, may_create=_take_bind_options(mount))
+        elif mount.kind == "tmpfs":
+            _tmpfs(service, target, mount.take_field("TmpfsOptions.SizeBytes", 0), read_only=read_only)
+        else:
+            problem = f"the mount at {target}, which has the type {mount.kind}"
+            self._leave_out(service, target, problem, read_only=read_only or mount.kind == "image")
+            return
+        service.warn_of_unread(mount.unread, "volumes.")
 
     def _mount_others(self, service: Service) -> None:
-        """Mount what other keys than ``volumes`` ask for."""
-        for text in service.take("tmpfs", ()):
-            _short_tmpfs(service, text)
-        if not _is_mounted(service, _SHARED_MEMORY) and (size := service.take("shm_size")):
+        """Mount what other fields than ``Mounts`` ask for."""
+        for target, options in service.take_field("HostConfig.Tmpfs", {}).items():
+            _tmpfs_with_options(service, target, options)
+        if not _is_mounted(service, _SHARED_MEMORY) and (size := service.take_field("HostConfig.ShmSize")):
             _tmpfs(service, _SHARED_MEMORY, size, read_only=False)
-        for kind in ("secrets", "configs"):
-            for entry in service.take(kind, ()):
-                self._file(service, kind, entry)
+        for kind, field in FILE_FIELDS.items():
+            for file in service.take_field(field, ()):
+                self._file(service, kind, Part(file))
 
     def _leave_out(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
         service.warn(f"ignoring {problem}")
@@ -101,30 +118,34 @@ class Mounter:
         if self._is_local:
             self.missing.append(MissingMount(service.key, target, problem))
 
-    def _entries(self, service: Service, key: str) -> Iterator[tuple[str, JSONObject]]:
-        """Yield the mounts of the service ``key``, each with the service that declares it. Borrowed ones come first."""
+    def _mounts_of(self, service: Service) -> list[_Mount]:
+        """Return the mounts that a service gets from others, and then its own."""
         declared = self._model.document["services"]
-        for text in declared[key].get("volumes_from", ()):
+        own = translate_service(declared[service.key])
+        for text in own.get("HostConfig.VolumesFrom", ()):
             if text.partition(":")[0] not in declared:
                 problem = f"volumes_from {text}, which is not a service of the project"
                 self._leave_out(service, "", problem, read_only=text.endswith(":ro"))
-        for lender, read_only in [*reversed(volumes.lenders_of(key, declared).items()), (key, False)]:
-            for entry in declared[lender].get("volumes", ()):
-                yield lender, copy.deepcopy(entry) | ({"read_only": True} if read_only else {})
+        mounts = []
+        for key, is_read_only in reversed(volumes.volumes_from(service.key, declared).items()):
+            theirs = translate_service(declared[key]).get("HostConfig.Mounts", ())
+            mounts += [_Mount(mount, key, is_read_only=is_read_only) for mount in theirs]
+        mounts += [_Mount(mount, service.key, is_read_only=False) for mount in own.get("HostConfig.Mounts", ())]
+        return mounts
 
-    def _volume(
-        self, service: Service, entry: JSONObject, target: str, lender: str, replicas: int, *, read_only: bool
-    ) -> None:
-        is_built, key = bool(service.source), entry.pop("source", "")
-        sub_path, is_filled = take(entry, "volume.subpath") or "", not take(entry, "volume.nocopy")
-        if key:
+    def _volume(self, service: Service, mount: _Mount, replicas: int) -> None:
+        target, read_only = mount.target, mount.is_read_only
+        is_built = bool(service.source)
+        sub_path = mount.take_field("VolumeOptions.Subpath", "")
+        is_filled = not mount.take_field("VolumeOptions.NoCopy")
+        if key := mount.take_field("Source"):
             definition = dict(self._model.document["volumes"][key])
-            options = definition.get("driver_opts", {})
-            if "bind" in (flags := options.get("o", "").split(",")) and options.get("device"):
-                source = self._boundary.root / options["device"] / sub_path
-                self._bind(service, source, entry, target, read_only=read_only or "ro" in flags)
+            is_writable = not read_only and "ro" not in rules.mount_flags(definition)
+            if folder := rules.bound_folder(definition, self._boundary):
+                may_create = _take_bind_options(mount)
+                self._bind(service, folder / sub_path, target, read_only=not is_writable, may_create=may_create)
                 return
-            if rules.is_stored_elsewhere(definition) and not (read_only or "ro" in flags):
+            if rules.is_stored_elsewhere(definition) and is_writable:
                 self._note_missing(service, target, rules.STORED_ELSEWHERE.format(key=key))
             full_name = definition.pop("name")
             volume = volumes.claimed_volume(volumes.object_name(full_name))
@@ -140,10 +161,10 @@ class Mounter:
         elif is_built and not self._is_local and volumes.holds_dependencies(target):
             return  # it keeps the image's files from being hidden by a bind mount, and there is none
         else:
-            prefix = f"{self._model.document['name']}-{lender}"
+            prefix = f"{self._model.document['name']}-{mount.owner}"
             volume = volumes.anonymous_volume(prefix, target, is_built=is_built, replicas=replicas)
             if "persistentVolumeClaim" in volume:
-                self._add(volumes.claim(volume["name"]), (lender, target))
+                self._add(volumes.claim(volume["name"]), (mount.owner, target))
         volumes.add_mount(service.template, volume, target, sub_path=sub_path, read_only=read_only)
         if is_filled and self._is_local:
             fill_from_image(service.template, volume)
@@ -164,12 +185,11 @@ class Mounter:
         is_new = key not in self._owners
         if self._owners.setdefault(key, owner) != owner:
             raise DevError(f"{self._owners[key]} and {owner} would both be called {key[1]}: rename one")
-        self.objects += [obj] if is_new else []
+        if is_new:
+            self.objects.append(obj)
         return is_new
 
-    def _bind(self, service: Service, source: Path, entry: JSONObject, target: str, *, read_only: bool) -> None:
-        take(entry, "bind.selinux")  # the specification has it ignored where SELinux is not in use
-        may_create = take(entry, "bind.create_host_path") is not False
+    def _bind(self, service: Service, source: Path, target: str, *, read_only: bool, may_create: bool = True) -> None:
         if self._is_local and rules.is_replaced_socket(source, self._boundary):
             if engine_socket := rules.allowed_engine_socket(self._boundary):
                 source = engine_socket
@@ -225,11 +245,12 @@ class Mounter:
             return False
         return True
 
-    def _file(self, service: Service, kind: str, entry: JSONObject) -> None:
+    def _file(self, service: Service, kind: str, file: Part) -> None:
         """Mount one of a service's ``secrets`` or ``configs``."""
-        key = entry.pop("source")
+        key = file.take_field("Name")
         subject, definition = f"the {kind[:-1]} {key}", dict(self._model.document[kind][key])
-        target = posixpath.join("/run/secrets" if kind == "secrets" else "/", entry.pop("target", key))
+        file.take_field("Target")
+        target = file_target(kind, file.model)
         mode, full_name = rules.READABLE, definition.pop("name")
         if definition.get("external"):
             service.warn(f"ignoring {subject}, which is external")
@@ -239,7 +260,7 @@ class Mounter:
             if not self._is_allowed(service, path, subject):
                 return
             if path.is_dir():
-                self._bind(service, path, {}, target, read_only=True)
+                self._bind(service, path, target, read_only=True)
                 return
             content, mode = self._read(path), rules.mode_of(path)
         elif "environment" in definition:
@@ -250,17 +271,30 @@ class Mounter:
             content = definition.pop("content").encode()
         name = volumes.object_name(f"{full_name}-{kind[:-1]}")
         target = posixpath.normpath(target)
-        if entry.keys() & {"uid", "gid"} and self._is_local:
-            _take_owner(service, entry, target)
-        if entry.keys() & {"uid", "gid"}:  # with the mode alone, the user for whom it is meant could not read it
-            keys = [f"{kind}.{key}" for key in ("uid", "gid", "mode") if entry.pop(key, None) is not None]
-            service.warn(f"ignoring {', '.join(keys)}: root owns {target}, and every user of the container can read it")
-        elif "mode" in entry:
-            mode = int(entry.pop("mode"), 8) & (rules.READABLE | rules.EXECUTABLE)
+        if self._take_owner(service, kind, file, target):
+            mode = file.take_field("Mode", mode) & (rules.READABLE | rules.EXECUTABLE)
         obj = _secret(name, content) if kind == "secrets" else _config_map(name, content)
         self._mount_content(service, obj, full_name, target, mode)
-        service.warn_of_unread(entry, f"{kind}.")
+        service.warn_of_unread(file.unread, f"{kind}.")
         self._warn_of_definition(subject.removeprefix("the "), definition)
+
+    def _take_owner(self, service: Service, kind: str, file: Part, target: str) -> bool:
+        """Ask the node to give a secret or config its owner. If it cannot, leave out the mode too and return False.
+
+        With the mode alone, the user for whom the file is meant could not read it.
+        """
+        if not (file.model.keys_of("UID") or file.model.keys_of("GID")):
+            return True
+        ids = [file.take_field(field, "0") for field in ("UID", "GID")]
+        are_numbers = all(text.isascii() and text.isdecimal() and len(text) < 10 for text in ids)
+        if are_numbers and self._is_local:
+            owner = f"{_file_volume(target)}={':'.join(ids)}"
+            list_in_annotation(service.template, docker_annotations.FILE_OWNERS, owner)
+            return True
+        file.take_field("Mode")
+        keys = [f"{kind}.{key}" for field in ("UID", "GID", "Mode") for key in file.model.keys_of(field)]
+        service.warn(f"ignoring {', '.join(keys)}: root owns {target}, and every user of the container can read it")
+        return False
 
     def _read(self, path: Path) -> bytes:
         self.files.append(path)
@@ -278,12 +312,10 @@ def _file_volume(target: str) -> str:
     return f"file-{volumes.digest(target)}"
 
 
-def _take_owner(service: Service, entry: JSONObject, target: str) -> None:
-    """Ask the node to give a secret or config its ``uid`` and ``gid``. Unless both are numbers, they are left."""
-    ids = [entry.get(key, "0") for key in ("uid", "gid")]
-    if all(text.isascii() and text.isdecimal() and len(text) < 10 for text in ids):
-        owner = f"{_file_volume(target)}={entry.pop('uid', '0')}:{entry.pop('gid', '0')}"
-        list_in_annotation(service.template, docker_annotations.FILE_OWNERS, owner)
+def _take_bind_options(mount: _Mount) -> bool:
+    """Return whether the source of a bind mount may be created."""
+    mount.take_field("Relabel")  # the specification has it ignored where SELinux is not in use
+    return bool(mount.take_field("BindOptions.CreateMountpoint", default=True))
 
 
 def _mounts(service: Service) -> list[JSONObject]:
@@ -307,19 +339,23 @@ def _config_map(name: str, content: bytes) -> JSONObject:
         return obj | {"binaryData": {"content": base64.b64encode(content).decode()}}
 
 
-def _short_tmpfs(service: Service, text: str) -> None:
-    target, _, rest = text.partition(":")
-    options = dict(option.partition("=")[::2] for option in rest.split(",") if option)
+def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
+    options = {}
+    for option in filter(None, text.split(",")):
+        name, _, value = option.partition("=")
+        options[name] = value
     try:
-        size = byte_size(options.pop("size", "0"))
+        size = int(byte_size(options.pop("size", "0")))
     except ValueError as error:
-        raise DevError(f"service {service.key}: tmpfs {text}: {error}") from error
+        raise DevError(f"service {service.key}: tmpfs {target}:{text}: {error}") from error
     _tmpfs(service, posixpath.normpath(target), size, read_only="ro" in options)
     if others := sorted(options.keys() - {"ro", "rw", "exec"}):
         service.warn(f"ignoring the options {', '.join(others)} of the tmpfs {target}")
 
 
-def _tmpfs(service: Service, target: str, size: str | None, *, read_only: bool) -> None:
-    source = {"medium": "Memory"} | ({"sizeLimit": size} if int(size or 0) > 0 else {})
+def _tmpfs(service: Service, target: str, size: int, *, read_only: bool) -> None:
+    source = {"medium": "Memory"}
+    if size > 0:
+        source["sizeLimit"] = str(size)
     volume = {"name": f"tmpfs-{volumes.digest(target)}", "emptyDir": source}
     volumes.add_mount(service.template, volume, target, read_only=read_only)

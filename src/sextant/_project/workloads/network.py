@@ -5,9 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from sextant._docker.model import hosts
 from sextant._docker.model import ports as port_rules
+from sextant._project.containers.model import ENDPOINTS
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
-from sextant._project.workloads.service import Service
+from sextant._project.workloads.service import Part, Service
 from sextant.api import docker_annotations
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
@@ -21,30 +22,35 @@ _PLACEHOLDER_PORT = {"name": "unused", "port": 9, "protocol": "UDP"}  # a Servic
 
 
 def take_ports(service: Service) -> Ports:
-    bindings = [_binding(service, entry) for entry in service.take("ports", ())]
-    ports, warnings = port_rules.service_ports(bindings, service.take("expose", ()))
+    bindings = [_binding(service, Part(port)) for port in service.take_field("HostConfig.PortBindings", ())]
+    ports, warnings = port_rules.service_ports(bindings, service.take_field("Config.ExposedPorts", ()))
     for text in warnings:
         service.warn(text)
     return ports
 
 
-def _binding(service: Service, entry: JSONObject) -> port_rules.Binding:
-    """Read an entry of ``ports``. Of a range of host ports, the first is used."""
-    target, protocol = entry["target"], entry["protocol"].lower()
-    host = port_rules.PORT_RANGE.fullmatch(entry.get("published") or "0")
-    if not (host and int(host[1]) < 65536 and 0 < target < 65536 and protocol in port_rules.PROTOCOLS):
-        raise DevError(f"service {service.key}: {entry.get('published', '')}:{target}/{entry['protocol']} is no port")
-    return port_rules.Binding(target, protocol, entry.get("host_ip", ""), port_rules.parse_range(host[1]))
+def _binding(service: Service, port: Part) -> port_rules.Binding:
+    """Read an entry of ``PortBindings``. Of a range of host ports, the first is used."""
+    target = port.take_field("Port", 0)
+    protocol = port.take_field("Protocol", "")
+    published = port.take_field("HostPort", "")
+    address = port.take_field("HostIp", "")
+    host = port_rules.PORT_RANGE.fullmatch(published or "0")
+    is_valid_target = 0 < target < 65536 and protocol.lower() in port_rules.PROTOCOLS
+    if not (host and int(host[1]) < 65536 and is_valid_target):
+        raise DevError(f"service {service.key}: {published}:{target}/{protocol} is no port")
+    service.warn_of_unread(port.unread, "ports.")
+    return port_rules.Binding(target, protocol.lower(), address, port_rules.parse_range(host[1]))
 
 
 def take_host_settings(service: Service, *, is_single: bool) -> list[str]:
     """Set a pod's network mode, host name and hosts file. Return the names that shall lead to the machine."""
-    config = {"Hostname": service.take("hostname", ""), "Domainname": service.take("domainname", "")}
-    host_config = {"NetworkMode": service.take("network_mode", "bridge")}
+    config = {field: service.take_field(f"Config.{field}", "") for field in ("Hostname", "Domainname")}
+    host_config = {"NetworkMode": service.take_field("HostConfig.NetworkMode", "bridge")}
     service.warn_of_omissions(hosts.describe_host(service.pod, config, host_config))
     if is_single and not config["Hostname"] and host_config["NetworkMode"] != "host":
         service.pod["hostname"] = service.name  # so that it can listen on its own name
-    entries = (entry.lower().partition("=") for entry in service.take("extra_hosts", ()))
+    entries = (entry.lower().partition(":") for entry in service.take_field("HostConfig.ExtraHosts", ()))
     gateway_names, omissions = hosts.add_host_aliases(service.pod, [(name, address) for name, _, address in entries])
     service.warn_of_omissions(omissions)
     return gateway_names
@@ -53,29 +59,42 @@ def take_host_settings(service: Service, *, is_single: bool) -> list[str]:
 def take_aliases(services: Mapping[str, Service], *, is_local: bool = False) -> dict[str, list[str]]:
     """Return the further host names of each service, by its key. They hold for the whole project."""
     owners = {service.name: key for key, service in services.items()}
-    memberships = []
-    for key, service in services.items():
-        names = [(name, key) for name in (key, service.take("container_name"), service.unread.get("hostname")) if name]
-        memberships.append(set(networks := service.take("networks", {})))
-        for network, attachment in networks.items():
-            names += [(alias, key) for alias in (attachment or {}).pop("aliases", ())]
-            service.warn_of_unread(attachment or {}, f"networks.{network}.")
-        links = [link.partition(":") for link in service.take("links", ())]
-        for target, _, _ in () if is_local else links:  # the restart that a link implies is not worth a warning
-            service.unread.get("depends_on", {}).get(target, {}).pop("restart", None)
-        names += [(alias, target) for target, _, alias in links if alias and target in services]
-        for name, target in names:
+    for service in services.values():
+        for name, target in _take_names(service, services, is_local=is_local):
             if not _ALIAS.fullmatch(name):
                 service.warn(f"ignoring the host name {name!r}, which is not valid")
             elif (owner := owners.setdefault(name.lower(), target)) != target:
                 service.warn(f"ignoring the host name {name} for {target}, as it leads to {owner}")
-    are_apart = any(one and other and one.isdisjoint(other) for one in memberships for other in memberships)
-    if are_apart and not any(service.is_exact for service in services.values()):
+    is_exact = any(service.is_exact for service in services.values())
+    if _are_apart(services) and not is_exact:
         next(iter(services.values())).warnings.append("networks do not separate services: each reaches all the others")
     return {
         key: [name for name, owner in owners.items() if owner == key and name != service.name]
         for key, service in services.items()
     }
+
+
+def _take_names(service: Service, services: Mapping[str, Service], *, is_local: bool) -> list[tuple[str, str]]:
+    """Return the host names that a service defines, each with the key of the service to which it leads."""
+    own = [service.key, service.take("container_name"), service.model.get("Config.Hostname")]
+    names = [(name, service.key) for name in own if name]
+    for network, fields in service.take_field(ENDPOINTS, {}).items():
+        endpoint = Part(fields)
+        names += [(alias, service.key) for alias in endpoint.take_field("Aliases", ())]
+        service.warn_of_unread(endpoint.unread, f"networks.{network}.")
+    for link in service.take_field("HostConfig.Links", ()):
+        target, _, alias = link.partition(":")
+        if not is_local:  # the restart that a link implies is not worth a warning
+            service.unread.get("depends_on", {}).get(target, {}).pop("restart", None)
+        if alias and target in services:
+            names.append((alias, target))
+    return names
+
+
+def _are_apart(services: Mapping[str, Service]) -> bool:
+    """Whether two of the services are on networks, but share none."""
+    memberships = [set(networks) for service in services.values() if (networks := service.model.get(ENDPOINTS))]
+    return any(one.isdisjoint(other) for one in memberships for other in memberships)
 
 
 def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, is_local: bool) -> Iterator[JSONObject]:
@@ -96,9 +115,8 @@ def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, 
             obj["spec"]["ports"] = obj["spec"]["ports"] or [dict(_PLACEHOLDER_PORT)]
         elif not (service.source and ports.listed):
             obj["spec"]["clusterIP"] = "None"
-        if (
-            service.is_exact or not service.source or "service_healthy" in service.awaited
-        ):  # a name does not wait for health
+        is_built_by_dev = bool(service.source) and not service.is_exact
+        if not is_built_by_dev or "service_healthy" in service.awaited:  # a name does not wait for health
             obj["spec"]["publishNotReadyAddresses"] = True
         return obj
 

@@ -1,10 +1,18 @@
-"""A Compose service during its translation: the keys that are still unread, and the pod that is made of the others."""
+"""A Compose service while it becomes a workload.
 
+The workload is made from Docker's model of the service. Whatever expresses a field of that model takes it, which marks
+the field's keys as read. The few keys that the model does not hold, such as ``depends_on``, are taken by name. What is
+left unread at the end is named in a warning, so a field that no workload can express needs no code here.
+"""
+
+import copy
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from sextant._docker.model.pod import Omission
+from sextant._project.compose_file.schema import LOADER, NOBODY
+from sextant._project.containers.model import Fields, translate_service
 from sextant._project.manifests import workloads
 from sextant.api import docker_annotations
 from sextant.foundation.jsonio import JSONObject
@@ -29,7 +37,7 @@ _OMISSION_WARNINGS = {
 class Service:
     """One service. ``key`` is its name in the file, and ``name`` that of its objects.
 
-    Whatever honours a key takes it out of ``unread``, so that none is ignored without a warning. ``source`` names the
+    ``unread`` begins as a copy of its entry in the file, of which ``model`` is the translation. ``source`` names the
     build whose image it runs, if any. ``awaited`` has the conditions under which other services depend on it.
     """
 
@@ -42,6 +50,10 @@ class Service:
     template: JSONObject = field(default_factory=dict)
     is_exact: bool = False
     """Whether it gets Compose's exact meaning."""
+    model: Fields = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        self.model = translate_service(self.unread)
 
     @property
     def pod(self) -> JSONObject:
@@ -56,6 +68,10 @@ class Service:
         """Remove the key at a dotted ``path`` from the unread ones, and return its value."""
         value = take(self.unread, path)
         return default if value is None else value
+
+    def take_field(self, path: str, default: Any = None) -> Any:
+        """Return a field of Docker's model, such as ``HostConfig.ShmSize``, and mark its keys as read."""
+        return _take_field(self.model, self.unread, path, default)
 
     def annotate(self, key: str, value: str = "true") -> None:
         """Set an annotation of its pods."""
@@ -75,6 +91,31 @@ class Service:
             self.warn(f"ignoring {', '.join(keys)}")
 
 
+class Part:
+    """One of a service's mounts, ports, endpoints or files, whose fields are taken like the service's own."""
+
+    def __init__(self, model: Fields) -> None:
+        self.model = model
+        self.unread = copy.deepcopy(dict(model.entry))
+        take_keys_without_work(model, self.unread)
+
+    def take_field(self, path: str, default: Any = None) -> Any:
+        return _take_field(self.model, self.unread, path, default)
+
+
+def take_keys_without_work(model: Fields, unread: JSONObject) -> None:
+    """Mark those keys as read that the loader has applied, or that have no effect in Docker either."""
+    for key, row in model.table.items():
+        if row.read_by in (LOADER, NOBODY):
+            take(unread, key)
+
+
+def _take_field(model: Fields, unread: JSONObject, path: str, default: Any) -> Any:
+    for key in model.keys_of(path):
+        take(unread, key)
+    return model.get(path, default)
+
+
 def take(entry: JSONObject, path: str) -> Any:
     *parents, key = path.split(".")
     for parent in parents:
@@ -92,7 +133,7 @@ def unread_keys(entry: JSONObject) -> Iterator[str]:
 
 
 _SECTIONS = {"bind", "build", "deploy", "develop", "exec", "limits", "reservations", "resources", "restart_policy"}
-_SECTIONS |= {"tmpfs", "volume"}
+_SECTIONS |= {"healthcheck", "tmpfs", "volume"}
 
 
 def list_in_annotation(obj: JSONObject, key: str, name: str) -> None:

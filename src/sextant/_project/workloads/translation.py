@@ -1,4 +1,11 @@
-"""Translates the model of a Compose project, service by service."""
+"""Makes the Kubernetes objects and builds of a Compose project, service by service.
+
+Each service is first translated into Docker's model, as for a container. The modules beside this one then take the
+fields that they can express (see ``service``). What also depends on a service's image or node is kept in
+``ImageDependentSettings``, and ``completion`` adds it once the image is built or pulled.
+
+The objects of a deployed project are hashed, so any change of the result recreates its containers.
+"""
 
 import copy
 import re
@@ -7,13 +14,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
+from sextant._project.containers.model import ENDPOINTS
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.project import FRONT_ENDS, Source, resource_name
 from sextant._project.workloads import docker_view, lifecycle, network, volumes
 from sextant._project.workloads.builds import take_source
-from sextant._project.workloads.health import add_health_probes
+from sextant._project.workloads.health import add_health_probes, take_healthcheck
 from sextant._project.workloads.isolation import (
     internal_policy,
     is_internal,
@@ -24,7 +32,7 @@ from sextant._project.workloads.isolation import (
 )
 from sextant._project.workloads.mounts import MissingMount, Mounter
 from sextant._project.workloads.process import describe_process
-from sextant._project.workloads.service import Service, unread_keys
+from sextant._project.workloads.service import Service, take_keys_without_work, unread_keys
 from sextant.api import _projects
 from sextant.api.docker_annotations import OWN_NETWORK
 from sextant.foundation.jsonio import JSONObject
@@ -35,12 +43,12 @@ _DATA_PATH = re.compile(r"data|/var/lib/|/bitnami|log|storage|cache", re.IGNOREC
 
 
 @dataclass(frozen=True, slots=True)
-class Deferred:
-    """What of a service can be translated only once its image and its node are known.
+class ImageDependentSettings:
+    """Settings of a service that need its image's config, such as HEALTHCHECK and VOLUME, or that need its node.
 
     ``source`` names the build whose image it runs; else it runs ``image``. The names of its anonymous volumes begin
-    with ``volume_prefix``. The ``gateway_names`` shall lead to the machine. ``lenders`` are the workloads whose
-    images' volumes it shares, each with whether they are read-only.
+    with ``volume_prefix``. The ``gateway_names`` shall lead to the machine. ``volumes_from`` has the workloads whose
+    images' volumes it gets too, each with whether they are read-only.
     """
 
     source: str
@@ -49,7 +57,7 @@ class Deferred:
     healthcheck: JSONObject
     is_health_awaited: bool
     gateway_names: list[str]
-    lenders: Mapping[str, bool]
+    volumes_from: Mapping[str, bool]
     may_pull: bool
     has_restart_policy: bool
     is_internal: bool = False
@@ -69,7 +77,7 @@ class Translation:
     objects: list[JSONObject] = field(default_factory=list)
     env_files: list[Path] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    deferred: dict[str, Deferred] = field(default_factory=dict)
+    deferred: dict[str, ImageDependentSettings] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     """What is done although the files do not ask for it."""
     external_claims: set[str] = field(default_factory=set)
@@ -126,27 +134,20 @@ class _Translator:
         self._result = Translation(name=model.document["name"], files=files, is_exact=is_exact)
         self._mounter = Mounter(model, boundary, self._result.warnings, is_local=is_local)
         self._result.external_claims = self._mounter.external_claims
-        self._has_docker_view = is_local and docker_view.is_wanted(model.document, boundary)
+        self._has_docker_view = False
 
     def run(self) -> Translation:
         result, services = self._result, self._services()
+        self._has_docker_view = self._is_local and docker_view.is_wanted(services.values(), self._boundary)
         self._take_sources(services)
         aliases = network.take_aliases(services, is_local=self._is_local)
         for key, service in services.items():
             self._add_objects(service, services, aliases[key])
-            service.take("label_file")  # it is part of the labels
-            service.take("profiles")
+            take_keys_without_work(service.model, service.unread)
             if service.is_exact:  # `compose up` and `logs` read it themselves
                 service.take("attach")
             service.warn_of_unread(service.unread)
-        for key, definition in self._model.document.get("networks", {}).items():
-            ignored = {name: value for name, value in definition.items() if name != "name" and value != "bridge"}
-            ignored.pop("internal", None)
-            if self._is_local:
-                ignored.pop("external", None)
-            if keys := list(unread_keys(ignored)):
-                hint = ": the cluster chooses the addresses, so call services by name" if ignored.get("ipam") else ""
-                result.warnings.append(f"network {key}: ignoring {', '.join(keys)}{hint}")
+        self._warn_of_networks()
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
         result.objects += self._mounter.objects
         result.missing_mounts = self._mounter.missing
@@ -158,6 +159,15 @@ class _Translator:
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
 
+    def _warn_of_networks(self) -> None:
+        """Name the keys of the project's networks that NetworkPolicies do not express."""
+        honoured = ("name", "internal", "external") if self._is_local else ("name", "internal")
+        for key, definition in self._model.document.get("networks", {}).items():
+            ignored = {name: value for name, value in definition.items() if name not in honoured and value != "bridge"}
+            if keys := list(unread_keys(ignored)):
+                hint = ": the cluster chooses the addresses, so call services by name" if ignored.get("ipam") else ""
+                self._result.warnings.append(f"network {key}: ignoring {', '.join(keys)}{hint}")
+
     def _services(self) -> dict[str, Service]:
         """Return the services that run, by key. The one that a browser should open comes first."""
         entries, warnings = self._model.document["services"], self._result.warnings
@@ -165,7 +175,7 @@ class _Translator:
             warnings.append(f"service {key} is left out: --profile {next(iter(profiles), '*')} adds it")
         dependencies = [pair for entry in entries.values() for pair in entry.get("depends_on", {}).items()]
         services: dict[str, Service] = {}
-        for key, entry in sorted(entries.items(), key=_main_first):
+        for key, entry in entries.items():
             if "provider" in entry:
                 warnings.append(f"service {key} is left out, as it has a provider")
                 continue
@@ -176,7 +186,7 @@ class _Translator:
             services[key] = Service(
                 key, name, copy.deepcopy(entry), warnings, awaited=awaited, is_exact=self._result.is_exact
             )
-        return services
+        return {service.key: service for service in sorted(services.values(), key=_main_first)}
 
     def _take_sources(self, services: Mapping[str, Service]) -> None:
         """Give each built service its source. Those that agree in their build and bind mounts share one."""
@@ -184,7 +194,7 @@ class _Translator:
         by_image = {}
         for service in (service for service in services.values() if "build" in service.unread):
             source = take_source(service, self._boundary, self._model)
-            binds = [mount for mount in service.unread.get("volumes", ()) if mount["type"] == "bind"]
+            binds = [mount.entry for mount in service.model.get("HostConfig.Mounts", ()) if mount.get("Type") == "bind"]
             identity = replace(source, name=""), binds
             service.source = next((name for other, name in sources if other == identity), service.name)
             if service.source == service.name:
@@ -202,32 +212,44 @@ class _Translator:
         others = set()
         for key in (key for key, service in services.items() if not service.source):
             for path, target in self._mounter.bind_mounts[key]:
-                if path not in self._mounter.written or source.directory not in path.parents or path.is_file():
+                is_written_in_source = path in self._mounter.written and source.directory in path.parents
+                if not is_written_in_source or path.is_file():
                     continue
                 others.add(path)
-                is_seen = any(path.is_relative_to(folder) for folder, _ in own)
-                if not (source.watch or is_seen or _DATA_PATH.search(target) or target == _INIT_SCRIPTS):
+                gets_edits = bool(source.watch) or any(path.is_relative_to(folder) for folder, _ in own)
+                holds_data = bool(_DATA_PATH.search(target)) or target == _INIT_SCRIPTS
+                if not (gets_edits or holds_data):
                     services[key].warn(f"edits in {path} do not reach {source.name}, unless this mount is read-only")
         return replace(source, bind_mounts=(*own, *((path, "") for path in sorted(others))))
 
-    def _add_objects(self, service: Service, services: Mapping[str, Service], aliases: list[str]) -> None:
-        result, image, replicas = self._result, service.take("image", ""), lifecycle.take_replicas(service)
+    def _describe_container(self, service: Service, image: str, replicas: int) -> tuple[network.Ports, list[str]]:
+        """Give a service its pod template, still without mounts. Return its ports, and its names for the machine."""
         ports = network.take_ports(service)
-        if ports.listed and (lifecycle.is_one_off(service) or not replicas):
+        keeps_running = replicas > 0 and not lifecycle.is_one_off(service)
+        if ports.listed and not keeps_running:
             service.warn("ignoring ports and expose, as it does not keep running")
             ports = network.Ports({}, ())
-        # `expose` is often out of date, as Docker does nothing with it.
-        probed = next(iter(ports.published.values() or (ports.tcp if service.source else ())), None)
-        service.template = workloads.generate_workload(service.name, probed)[0]["spec"]["template"]
+        service.template = workloads.generate_workload(service.name, _probed_port(service, ports))[0]["spec"][
+            "template"
+        ]
         service.container["image"] = service.source or image
         describe_process(service, is_local=self._is_local)
         gateway_names = network.take_host_settings(service, is_single=replicas == 1)
-        if service.pod.get("hostNetwork") and (service.container.pop("ports", None) or ports.published_udp):
+        has_ports = bool(service.container.get("ports") or ports.published_udp)
+        if service.pod.get("hostNetwork") and has_ports:
             service.warn("ignoring ports and expose, as it listens on the machine's own network")
             ports = network.Ports({}, ())
+            service.container.pop("ports", None)
             service.container.pop("readinessProbe", None)
         if service.is_exact:
             service.container.pop("readinessProbe", None)
+        return ports, gateway_names
+
+    def _add_objects(self, service: Service, services: Mapping[str, Service], aliases: list[str]) -> None:
+        result = self._result
+        image = service.take("image", "")
+        replicas = lifecycle.take_replicas(service)
+        ports, gateway_names = self._describe_container(service, image, replicas)
         self._mounter.mount_all(service, replicas)
         has_restart_policy = lifecycle.has_restart_policy(service)
         workload = lifecycle.take_workload(service, services, replicas, is_local=self._is_local)
@@ -235,23 +257,23 @@ class _Translator:
             workload["metadata"]["annotations"][workloads.PULLED_ANNOTATION] = "true"
         if self._is_local:
             workload["metadata"]["annotations"] |= self._compose_names(service) | self._view_of(service, ports)
-        healthcheck = service.take("healthcheck", {})
+        healthcheck = take_healthcheck(service)
         is_awaited = service.is_exact or "service_healthy" in service.awaited  # by `ps` and `up --wait`
         add_health_probes(service.container, healthcheck, {}, is_awaited=is_awaited)
-        lenders = volumes.lenders_of(service.key, self._model.document["services"])
-        result.deferred[service.name] = Deferred(
+        volumes_from = volumes.volumes_from(service.key, self._model.document["services"])
+        result.deferred[service.name] = ImageDependentSettings(
             service.source,
             image,
             f"{self._model.document['name']}-{service.key}",
             healthcheck,
             is_awaited,
             gateway_names,
-            {services[key].name: read_only for key, read_only in lenders.items() if key in services},
+            {services[key].name: read_only for key, read_only in volumes_from.items() if key in services},
             may_pull=service.container["imagePullPolicy"] != "Never",
             has_restart_policy=has_restart_policy,
             is_internal=is_internal(self._model.document, service.key),
-            refusal=refusal_of_workload(self._model.document, service.key),
-            has_stop_grace_period="stop_grace_period" in self._model.document["services"][service.key],
+            refusal=refusal_of_workload(self._model.document, service.key, service.model),
+            has_stop_grace_period=service.model.get("Config.StopTimeout") is not None,
         )
         own, *synonyms = network.cluster_services(service, ports, aliases, is_local=self._is_local)
         if self._is_local:
@@ -263,7 +285,7 @@ class _Translator:
 
     def _join_networks(self, service: Service, address: JSONObject) -> None:
         document = self._model.document
-        keys = set(document["services"][service.key].get("networks", ()))
+        keys = set(service.model.get(ENDPOINTS, ()))
         shared = network_labels(document, keys & shared_keys(document, "networks"))
         labels = network_labels(document, keys, OWN_NETWORK) | shared
         workloads.section(address, "metadata", "labels").update(labels)
@@ -281,6 +303,14 @@ class _Translator:
         return names
 
 
+def _probed_port(service: Service, ports: network.Ports) -> int | None:
+    """Return the port that tells whether a service is ready."""
+    if ports.published:
+        return next(iter(ports.published.values()))
+    # A pulled image's `expose` is often out of date, as Docker does nothing with it.
+    return ports.tcp[0] if service.source and ports.tcp else None
+
+
 def _announcement(service: Service, workload: JSONObject) -> dict[str, str]:
     """Return the annotations by which ``why`` knows a service whose workload waits for its dependencies."""
     keys = (_projects.SERVICE_ANNOTATION, _projects.COMPOSE_PROJECT_ANNOTATION, _projects.DEPENDS_ON_ANNOTATION)
@@ -288,7 +318,8 @@ def _announcement(service: Service, workload: JSONObject) -> dict[str, str]:
     return repeated | ({_projects.EXACT_ANNOTATION: "true"} if service.is_exact else {})
 
 
-def _main_first(item: tuple[str, JSONObject]) -> tuple[bool, ...]:
-    key, entry = item
-    targets = [port["target"] for port in entry.get("ports", ())]
-    return not targets, resource_name(key) not in FRONT_ENDS and _HTTP_PORT not in targets, "build" not in entry
+def _main_first(service: Service) -> tuple[bool, ...]:
+    """Sort first the services that publish a port, among those the web servers, and among those the built ones."""
+    ports = [port.get("Port") for port in service.model.get("HostConfig.PortBindings", ())]
+    is_web_server = service.name in FRONT_ENDS or _HTTP_PORT in ports
+    return not ports, not is_web_server, "build" not in service.unread

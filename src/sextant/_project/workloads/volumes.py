@@ -3,6 +3,8 @@
 import posixpath
 from collections.abc import Mapping
 
+from sextant._project.containers.model import translate_service
+
 # ruff: noqa: PLC0414 - the names that the engine needs too are exported from here
 from sextant.api._claim_names import anonymous_claim_name
 from sextant.api._claim_names import digest as digest
@@ -58,19 +60,21 @@ def mounted_anonymously(workload: JSONObject) -> set[str]:
     return {mount["name"] for mount in mounts if mount["name"].endswith(f"-{digest(mount['mountPath'])}")}
 
 
-def lenders_of(key: str, services: Mapping[str, JSONObject]) -> dict[str, bool]:
-    """Return the services whose volumes ``key`` gets by ``volumes_from``, each with whether they are read-only.
+def volumes_from(key: str, services: Mapping[str, JSONObject]) -> dict[str, bool]:
+    """Return the services whose volumes ``key`` gets, directly or through others, each with whether they are read-only.
 
     Where two have a volume at one path, the earlier counts.
     """
-    lenders, borrowers = dict[str, bool](), [key]
-    for borrower in borrowers:
-        for text in reversed(services[borrower].get("volumes_from", ())):
-            lender, _, mode = text.partition(":")
-            if lender in services and lender not in lenders:
-                lenders[lender] = mode == "ro" or lenders.get(borrower, False)
-                borrowers.append(lender)
-    return lenders
+    found: dict[str, bool] = {}
+    pending = [key]
+    while pending:
+        current = pending.pop(0)
+        for text in reversed(translate_service(services[current]).get("HostConfig.VolumesFrom", ())):
+            other, _, mode = text.partition(":")
+            if other in services and other not in found:
+                found[other] = mode == "ro" or found.get(current, False)
+                pending.append(other)
+    return found
 
 
 def holds_dependencies(target: str) -> bool:
@@ -84,7 +88,6 @@ def keep_one_writer(workload: JSONObject) -> None:
         volume["name"] for volume in pod.get("volumes", ()) if volume.keys() & {"persistentVolumeClaim", "hostPath"}
     }
     mounts = pod["containers"][0].get("volumeMounts", ())
-    if workload["kind"] == "Deployment" and any(
-        mount["name"] in lasting and "readOnly" not in mount for mount in mounts
-    ):
+    writes_lasting = any(mount["name"] in lasting and "readOnly" not in mount for mount in mounts)
+    if workload["kind"] == "Deployment" and writes_lasting:
         workload["spec"]["strategy"] = {"type": "Recreate"}

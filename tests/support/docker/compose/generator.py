@@ -148,7 +148,7 @@ BUILD = """{
 }"""
 NOT_GENERATED = {
     "Docker needs BuildKit for them": "build.additional_contexts build.dockerfile_inline build.secrets build.ssh",
-    "only `watch` reads it": "develop",
+    "only `watch` reads it": "develop.watch",
     "the test's Docker has another socket than the one that Compose mounts": "use_api_socket",
 }
 
