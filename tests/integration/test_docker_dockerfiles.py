@@ -1,11 +1,13 @@
 """Generated Dockerfiles give the same image with Sextant's builders as with Docker's BuildKit."""
 
+from functools import partial
+
 import pytest
 
 from tests.support.clusters import needs_node
 from tests.support.docker.buildkit import require_peers
 from tests.support.docker.client import tar_of
-from tests.support.docker.dockerfiles.builders import BUILDERS, judge
+from tests.support.docker.dockerfiles.builders import BUILDERS, build_on, judge, plain_buildkit
 from tests.support.docker.dockerfiles.generator import generate
 from tests.support.docker.engines import our_engine
 from tests.support.peers import needs_peer
@@ -19,9 +21,10 @@ SEEDS = (3, 11, 37, 2041, 3031)
 @pytest.mark.parametrize("name", BUILDERS)
 def test_generated_dockerfiles_give_dockers_image(real_docker, name):
     require_peers()
-    with BUILDERS[name]() as ours:
+    dockers = partial(build_on, real_docker)
+    with plain_buildkit(real_docker) as plain, BUILDERS[name]() as ours:
         for case in map(generate, SEEDS):
-            assert judge(case, real_docker, ours, may_refuse=False) == ("same", []), str(case)
+            assert judge(case, dockers, plain, ours, may_refuse=False) == ("same", []), str(case)
 
 
 @needs_peer("buildah")

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import hashlib
 import json
 import os
 import shlex
@@ -20,10 +21,10 @@ from sextant.images.local import load_image
 from sextant.images.oci.layout import write_archive
 from sextant.images.oci.platform import host_platform
 from sextant.images.remote.access import Access
-from tests.support.docker.buildkit import buildkit_engine, docker
+from tests.support.docker.buildkit import PROGRAMS, buildkit_engine, docker
 from tests.support.docker.dockerfiles.comparison import LEFT_BY_BUILDAH, Facts, differences, facts_from, facts_of
 from tests.support.docker.dockerfiles.generator import Case
-from tests.support.docker.engines import Engine
+from tests.support.docker.engines import MIRROR, Engine, serving
 from tests.support.docker.images import COMMANDS, IMAGE, PATH, layer_of
 
 Builder = Callable[[Case, Path], Facts | str]
@@ -82,20 +83,62 @@ def buildkit() -> Iterator[Builder]:
 BUILDERS = {"buildah": buildah, "buildkit": buildkit}
 
 
-def judge(case: Case, real: Engine, ours: Builder, *, may_refuse: bool) -> tuple[str, list[str]]:
-    """Return "same", "invalid" (both fail), "refused" or "different", and the details."""
+def build_with_buildctl(engine: Engine, address: str, case: Case, context: Path) -> Facts | str:
+    archive = engine.cluster.root / "plain.tar"
+    command = [str(PROGRAMS / "buildctl"), f"--addr={address}", "build", "--frontend=dockerfile.v0"]
+    command += [f"--local=context={context}", f"--local=dockerfile={context}", f"--opt=target={case.target}"]
+    command += [f"--opt=build-arg:{key}={value}" for key, value in case.arguments.items()]
+    result = engine.cluster.run([*command, f"--output=type=docker,dest={archive}"], env=engine.variables, timeout=300)
+    return result.err if result.code else facts_of(archive.read_bytes())
+
+
+@contextlib.contextmanager
+def plain_buildkit(engine: Engine) -> Iterator[Builder]:
+    """Run the engine's release of BuildKit on the host of ``engine``, with its OCI worker and nothing of Sextant."""
+    root = engine.cluster.root
+    address = f"unix://{root}/plain.sock"
+    settings = root / "plain.toml"
+    settings.write_text(f'registry."docker.io".mirrors = ["{MIRROR}"]\nregistry."{MIRROR}".http = true\n')
+    command = [*engine.cluster.prefix, str(PROGRAMS / "buildkitd"), f"--config={settings}", f"--addr={address}"]
+    command += [f"--root={root}/plain", "--containerd-worker=false", "--oci-worker-net=host"]
+    with serving(command, root / "plain.log", "running server"):
+        yield partial(build_with_buildctl, engine, address)
+
+
+def remembering(builder: Builder, folder: Path) -> Builder:
+    """Return a builder that keeps each result in ``folder``, and builds no case twice."""
+
+    def build(case: Case, context: Path) -> Facts | str:
+        file = folder / hashlib.sha256(repr(case).encode()).hexdigest()
+        if not file.exists():
+            file.write_text(json.dumps(builder(case, context)))
+        return json.loads(file.read_text())
+
+    folder.mkdir(parents=True, exist_ok=True)
+    return build
+
+
+def judge(case: Case, dockers: Builder, plain: Builder, ours: Builder, *, may_refuse: bool) -> tuple[str, list[str]]:
+    """Return "same", "invalid" (both fail), "refused", "newer" or "different", and the details.
+
+    Docker has an older BuildKit than the engine. The verdict is "newer" if we differ from it as ``plain`` does.
+    """
     with tempfile.TemporaryDirectory(prefix="context-") as name:
         case.write(context := Path(name))
         with ThreadPoolExecutor(1) as pool:
-            dockers = pool.submit(build_on, real, case, context)
+            expected = pool.submit(dockers, case, context)
             found = ours(case, context)
-            expected = dockers.result()
+            verdict, details = compare(expected.result(), found, may_refuse=may_refuse)
+        if verdict == "different" and compare(plain(case, context), found, may_refuse=False)[0] != "different":
+            return "newer", details
+    return verdict, details
+
+
+def compare(expected: Facts | str, found: Facts | str, *, may_refuse: bool) -> tuple[str, list[str]]:
+    if isinstance(expected, str) and isinstance(found, str):
+        return "invalid", [expected[-200:]]
     if isinstance(expected, str):
-        return (
-            ("invalid", [expected[-200:]])
-            if isinstance(found, str)
-            else ("different", [f"only Docker fails: {expected}"])
-        )
+        return "different", [f"only Docker fails: {expected[-200:]}"]
     if isinstance(found, str):
         return "refused" if may_refuse and REMEDY in found else "different", [f"only Sextant fails: {found}"]
     details = differences(expected, found)
