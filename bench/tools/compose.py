@@ -3,6 +3,8 @@
 import asyncio
 import json
 import os
+import re
+import shlex
 import statistics
 import sys
 from collections import defaultdict
@@ -19,7 +21,8 @@ from bench.metrics._servers import find_program
 from sextant.cluster.systems import SYSTEMS
 from tests.support.clusters import Result as Output
 from tests.support.clusters import why_no_node
-from tests.support.docker.compose.comparison import docker_compose, sextant_compose
+from tests.support.docker.buildkit import CLIENT, PLUGINS, PROGRAMS, docker
+from tests.support.docker.compose.comparison import sextant_compose
 from tests.support.docker.engines import DOCKERD, Engine, real_engine, running, sextant_on
 from tests.support.docker.images import IMAGE
 
@@ -36,6 +39,7 @@ PROJECT: dict[str, object] = {
     "volumes": {"data": {}},
 }
 REBUILD = "up -d --build"
+BUILDKIT_STEP = re.compile(r"#\d+ \[.*\] COPY version")
 # One round, in its order: the name of the result, the command, and its label.
 STEPS = (
     ("up", "up -d", "`up -d`"),
@@ -58,7 +62,12 @@ Compose = Callable[..., Output]
 def whole_cluster() -> AbstractContextManager[Engine]:
     """Return Sextant's engine with the systems that ``sextant compose`` starts by itself."""
     systems = ",".join(system.name for system in SYSTEMS if not system.is_optional)
-    return running(partial(sextant_on, systems=systems))
+    return running(partial(sextant_on, systems=systems, more_programs=PROGRAMS))
+
+
+def docker_compose(engine: Engine, folder: Path, *words: str) -> Output:
+    """Run Docker's Compose as a plug-in of the current client, so that it builds with dockerd's BuildKit."""
+    return docker(engine, shlex.join(["compose", *words]), folder)
 
 
 @dataclass
@@ -91,7 +100,11 @@ class Project:
 
     def time_rebuild(self, version: int) -> float:
         self.edit(version)
-        elapsed = self.milliseconds(REBUILD)
+        began = CLOCK.monotonic()
+        done = self.compose(self.engine, self.folder, *REBUILD.split())
+        elapsed = (CLOCK.monotonic() - began) * 1000
+        if done.code or not BUILDKIT_STEP.search(done.out + done.err):
+            raise RuntimeError(f"BuildKit has not built the image: {done.out}{done.err}")
         if self.run("exec -T web cat /version") != str(version):
             raise RuntimeError("the edit has not reached the container")
         return elapsed
@@ -100,8 +113,8 @@ class Project:
 def require_engines() -> None:
     if reason := why_no_node():
         sys.exit(f"error: this scenario runs containers: {reason}")
-    if not (DOCKERD.exists() and find_program("docker-compose")):
-        sys.exit("error: this scenario needs Docker and Compose: make peers")
+    if not all(map(Path.exists, (DOCKERD, CLIENT, *PLUGINS, PROGRAMS / "buildkitd"))):
+        sys.exit("error: this scenario needs Docker, Compose and BuildKit: make peers")
 
 
 def verbs() -> Iterator[Result]:
@@ -117,7 +130,7 @@ def verbs() -> Iterator[Result]:
                     times[name].append([project.time_rebuild(version) for project in both])
                 else:
                     times[name].append([project.milliseconds(line) for project in both])
-    how = f"four BusyBox services, one of them built; median of {ROUNDS} after one more"
+    how = f"four BusyBox services, one of them built by BuildKit; median of {ROUNDS} after one more"
     for name, _, label in STEPS:
         own, peer = map(statistics.median, zip(*times[name][1:], strict=True))
         yield Result(f"compose.{name}", own, "ms", how, peer, label=label)

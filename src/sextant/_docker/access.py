@@ -42,6 +42,8 @@ class Builder(NamedTuple):
     client: str = ""
     address: str = ""
     reason: str = ""
+    may_pull: bool = False
+    """Whether a request that is no probe would try to get BuildKit for the first time."""
 
 
 def client_environment(socket: Path, inherited: Mapping[str, str], *, is_classic: bool) -> dict[str, str]:
@@ -58,7 +60,7 @@ async def find_builder(socket: Path, *, is_probe: bool = False) -> Builder:
     except NotFoundError:
         return Builder(False, reason="the cluster runs a release of Sextant without BuildKit")
     if answer["Name"] != "buildkit":
-        return Builder(False, reason=answer["Reason"])
+        return Builder(False, reason=answer["Reason"], may_pull=answer.get("MayPull", False))
     return Builder(True, answer["Version"], answer["Client"], answer["Address"])
 
 

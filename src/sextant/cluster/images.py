@@ -5,15 +5,18 @@ import json
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+from sextant._docker.access import EngineError, find_builder
 from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.settings import ClusterSettings, load_settings, lock_holder
 from sextant.cri._json_calls import IMAGES, PULL_SECONDS, RUNTIME, CRIError, call_json
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building._request import BuildKit
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore
@@ -139,4 +142,26 @@ def open_build_cache(layout: Layout, access: Access, progress: Progress) -> Buil
         access = replace(
             access, cluster_route=lambda: asyncio.to_thread(control_planes_of, layout, layout.kubeconfig, own_ports)
         )
-    return BuildCache(layout.build_cache, layout.runtime, access, progress)
+    cache = BuildCache(layout.build_cache, layout.runtime, access, progress)
+    cache.find_buildkit = partial(_find_buildkit, layout, progress)
+    return cache
+
+
+async def _find_buildkit(layout: Layout, progress: Progress, is_needed: bool) -> BuildKit | str:
+    """Return the running cluster's BuildKit, or why there is none.
+
+    After a pull of BuildKit has failed, it is tried again only if it ``is_needed``, so that no other build waits.
+    """
+    if not layout.docker_socket.exists():
+        return f"no cluster with a node runs in {layout.root}"
+    try:
+        builder = await find_builder(layout.docker_socket, is_probe=True)
+        if builder.may_pull:
+            progress("looking for BuildKit, which the cluster pulls once")
+        if builder.is_buildkit or builder.may_pull or is_needed:
+            builder = await find_builder(layout.docker_socket)
+    except EngineError as error:
+        return str(error)
+    if not builder.is_buildkit:
+        return builder.reason.partition(". To build with buildah")[0]
+    return BuildKit(builder.client, builder.address, has_machines_network=lock_holder(layout.keeper_lock) is None)

@@ -123,7 +123,7 @@ async def test_ignored_build_keys_are_reported_beside_manifests(tmp_path):
     files = {"Dockerfile": "", "compose.yaml": f"services: {{web: {{build: {build}, ports: ['80']}}}}"}
     project = await read(tmp_path, files | {"map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"})
     ignored = [text.partition("web: ignoring ")[2] for text in project.contents.compose.warnings if "ignoring" in text]
-    assert ignored == ["build.additional_contexts, build.network"]
+    assert ignored == ["build.network"]
 
 
 @pytest.mark.parametrize(

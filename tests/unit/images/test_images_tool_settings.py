@@ -78,7 +78,7 @@ async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarn
     context.mkdir()
     work.mkdir()
     (context / ".yarnrc.yml").write_text(yarnrc)
-    (work / builders._IGNORE_FILE).write_text(ignored)
+    (work / builders.IGNORE_FILE).write_text(ignored)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("npm_config_registry", "https://npm.corp.example")
     monkeypatch.setenv("STORAGE_DRIVER", "vfs")

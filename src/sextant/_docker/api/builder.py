@@ -35,7 +35,7 @@ async def describe_builder(call: Call) -> Reply:
                 pass
         found = await engine.buildkit_programs.probe()
     except NoBuildKitError as error:
-        return json_reply({"Name": "buildah", "Reason": str(error)})
+        return json_reply({"Name": "buildah", "Reason": str(error), "MayPull": engine.buildkit_programs.may_pull})
     address = f"unix://{engine.daemon.socket.with_name('buildkit.sock')}"
     return json_reply({"Name": "buildkit", "Version": found.version, "Client": found.client, "Address": address})
 

@@ -6,17 +6,22 @@ runtime shows neither to pods nor to Docker's clients. After the build, the engi
 
 The exporter ``moby``, which buildx asks for and only dockerd has, lists the image for Docker's clients. The exporter
 ``image`` only puts it on the node. A push is done by a second exporter, which has the client's names.
+The exporter ``sextant-blobs`` names nothing, and hard-links the image's blobs into the client's ``folder``.
 """
 
+import asyncio
 import hashlib
 from dataclasses import dataclass
+from pathlib import Path
 
 from sextant._docker.buildkit.protocol import MESSAGES, Message, encode, read_map, write_map
 from sextant._docker.buildkit.runtime import Runtime
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.images.catalog import Catalog
 from sextant._docker.images.names import parse_name, parse_tag, require_host_platform
+from sextant.images.building.cache import link_or_copy
 from sextant.images.errors import CodedError
+from sextant.images.local import LocalImage
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import Reference
 from sextant.runtime._containerd.image_tree import manifest_for
@@ -38,6 +43,8 @@ class Export:
     names: list[Reference]
     is_for_docker: bool
     is_pushed: bool
+    folder: Path | None = None
+    """Where its blobs go instead."""
 
 
 def stage_exports(request: Message) -> list[Export]:
@@ -56,11 +63,12 @@ def stage_exports(request: Message) -> list[Export]:
         attributes = read_map(exporter.attributes)
         is_for_docker = exporter.type == "moby"
         is_stored = exporter.type == "image" and attributes.get("name") and attributes.get("store", "") in _TRUE
-        if not is_for_docker and not is_stored:
+        folder = _pop_folder(attributes) if exporter.type == "sextant-blobs" else None
+        if not (is_for_docker or is_stored or folder):
             continue
         names = list(dict.fromkeys(map(_parse_tag, filter(None, attributes.get("name", "").split(",")))))
         is_pushed = attributes.get("push") in _TRUE
-        export = Export(f"{_staged_prefix(request.ref)}{number}", names, is_for_docker, is_pushed)
+        export = Export(f"{_staged_prefix(request.ref)}{number}", names, is_for_docker, is_pushed, folder)
         exports.append(export)
         exporter.type = "image"
         kept = {key: value for key, value in attributes.items() if key not in _OF_THE_STORE}
@@ -70,6 +78,13 @@ def stage_exports(request: Message) -> list[Export]:
     if exports and len(exports) == len(request.exporters):
         _fit_to_the_node(request)
     return exports
+
+
+def _pop_folder(attributes: dict[str, str]) -> Path:
+    folder = Path(attributes.pop("folder", ""))
+    if not folder.is_absolute() or not folder.is_dir():
+        raise InvalidParameterError(f"the exporter sextant-blobs needs a folder that the node can see, not {folder}")
+    return folder
 
 
 def _parse_tag(name: str) -> Reference:
@@ -100,13 +115,25 @@ async def complete(catalog: Catalog, runtime: Runtime, exports: list[Export], re
     """Add the staged images of a successful build to the node, and name them in its ``SolveResponse``."""
     results = read_map(response.results)
     for export in exports:
-        image = await _add(catalog, runtime, export, results.get(DIGEST, ""))
+        if export.folder:
+            image = LocalImage(catalog.content, await runtime.image_target(export.staged_name))
+            await asyncio.to_thread(_link_blobs, image, export.folder)
+            continue
+        added = await _add(catalog, runtime, export, results.get(DIGEST, ""))
         results["image.name"] = ",".join(map(str, export.names))
-        if image is not None:
-            results[IMAGE_ID] = image.id
-        if image is not None and export.is_for_docker and not any(other.is_pushed for other in exports):
-            results[DIGEST] = image.id  # buildx and Compose take this for the ID, as with Docker's containerd store
+        if added is not None:
+            results[IMAGE_ID] = added.id
+        if added is not None and export.is_for_docker and not any(other.is_pushed for other in exports):
+            results[DIGEST] = added.id  # buildx and Compose take this for the ID, as with Docker's containerd store
     write_map(response.results, results)
+
+
+def _link_blobs(image: LocalImage, folder: Path) -> None:
+    """Link the manifest last, so that it is only there if the image is whole. The staged name keeps the blobs."""
+    for part in image.parts():
+        blob = image.content.path(part.digest)
+        if not (folder / blob.name).exists():
+            link_or_copy(blob, folder / blob.name)
 
 
 async def _add(catalog: Catalog, runtime: Runtime, export: Export, pushed_digest: str) -> Image | None:

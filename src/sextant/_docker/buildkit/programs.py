@@ -62,6 +62,11 @@ class Programs:
         self._pull_failure = ""
         self._next_pull = 0.0
 
+    @property
+    def may_pull(self) -> bool:
+        """Whether BuildKit is turned on, and no pull of its image has failed."""
+        return os.environ.get("SEXTANT_BUILDER", "") in ("", "buildkit") and not self._pull_failure
+
     async def is_at_hand(self) -> bool:
         """Whether BuildKit can be had without a pull."""
         try:
@@ -87,7 +92,7 @@ class Programs:
             return found
         if self._folder.exists() or self._daemon.metadata.images.find(IMAGE):
             return self._extracted()
-        outlook = self._pull_failure or f"the first 'docker build' pulls it in the image {IMAGE}"
+        outlook = self._pull_failure or f"the first build pulls it in the image {IMAGE}"
         raise NoBuildKitError(f"{found}, and {outlook}")
 
     async def obtain(self) -> Installation:

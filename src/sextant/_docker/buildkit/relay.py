@@ -12,6 +12,7 @@ from sextant._docker.buildkit import cni, exports, policy
 from sextant._docker.buildkit.protocol import CONTROL, MESSAGE_BYTES, MESSAGES, Message, encode
 from sextant._docker.buildkit.runtime import Runtime
 from sextant._docker.buildkit.service import BuildKit
+from sextant._docker.buildkit.shared_keys import SharedKeys
 from sextant._docker.errors import DockerError
 from sextant._docker.images.catalog import Catalog
 from sextant.foundation.errors import SextantError, one_sentence
@@ -41,6 +42,7 @@ class Relay:
         self._catalog = catalog
         self._exports: dict[str, list[exports.Export]] = {}
         """The images of the latest builds, by the builds' IDs. Clients read a build's progress also after its end."""
+        self._shared_keys = SharedKeys(buildkit.daemon.clock)
         services = Services(message_bytes=MESSAGE_BYTES)
         services.stream_unary(f"{CONTROL}/Solve", self._serve_solve)
         services.unary_stream(f"{CONTROL}/Status", self._serve_status)
@@ -58,6 +60,7 @@ class Relay:
     async def solve(self, request: Message, metadata: Pairs = ()) -> Message:
         """Run a ``SolveRequest`` under the cluster's image policies, and add its images to the node."""
         daemon = self.buildkit.daemon
+        self._shared_keys.take_from(request)
         staged = self._exports[request.ref] = exports.stage_exports(request)
         if len(self._exports) > _REMEMBERED_BUILDS:
             del self._exports[next(iter(self._exports))]
@@ -97,7 +100,10 @@ class Relay:
 
     async def _forward(self, call: AsyncCall) -> AsyncIterator[bytes]:
         with _as_grpc_errors():
-            async with self.buildkit.connection() as channel, _forwarding(call, channel) as onward:
+            metadata = _passed(call.metadata)
+            if call.method == f"{CONTROL}/Session":
+                metadata = await self._shared_keys.add_to(metadata)
+            async with self.buildkit.connection() as channel, _forwarding(call, channel, metadata) as onward:
                 call.set_initial_metadata(_passed(await onward.head()))
                 async for message in onward:
                     yield message
@@ -105,9 +111,9 @@ class Relay:
 
 
 @asynccontextmanager
-async def _forwarding(call: AsyncCall, channel: GrpcChannel) -> AsyncIterator[ClientCall]:
+async def _forwarding(call: AsyncCall, channel: GrpcChannel, metadata: Metadata) -> AsyncIterator[ClientCall]:
     """Yield a call of the same method on ``channel``, which gets the client's messages."""
-    async with channel.stream(call.method, metadata=_passed(call.metadata)) as onward:
+    async with channel.stream(call.method, metadata=metadata) as onward:
         sending = asyncio.create_task(onward.send_all(call), name=f"forward {call.method}")
         try:
             yield onward

@@ -132,7 +132,10 @@ def source_snapshot(source: Source) -> Snapshot:
     rules = find_ignore_file(source.directory, dockerfile) if source.kind is BuildKind.DOCKERFILE else None
     ignore = DockerIgnore.load(source.directory, rules)
     build_files = [dockerfile, own_rules, *(source.directory / name for name in names)]
-    return {**take_snapshot(source.directory, ignore), **snapshot_of_files(build_files)}
+    files = {**take_snapshot(source.directory, ignore), **snapshot_of_files(build_files)}
+    for folder in source.context_folders:
+        files |= take_snapshot(folder, DockerIgnore.load(folder))
+    return files
 
 
 def _dockerfile_of(source: Source) -> Path:
@@ -154,7 +157,8 @@ def parse_dockerfile(source: Source, options: BuildOptions, boundary: Boundary =
     path = _dockerfile_of(source)
     text = source.dockerfile_text or as_utf8(boundary.read(path)).decode(errors="surrogateescape")
     target = options.target or source.target
-    return Dockerfile(path, arguments, target, source.substitutes, text=text or "\n")  # "" would read it again
+    text = text or "\n"  # "" would read it again
+    return Dockerfile(path, arguments, target, source.substitutes, text, source.contexts)
 
 
 def recipe_port(recipe: Recipe) -> int:
@@ -171,6 +175,8 @@ def check_source(source: Source, boundary: Boundary) -> None:
     directory, dockerfile = boundary.check(source.directory, "the source folder"), _dockerfile_of(source)
     names = _BUILD_FILES if source.kind is BuildKind.DOCKERFILE else BUILD_INPUTS
     files = (dockerfile, Path(f"{dockerfile}.dockerignore"), *(directory / name for name in names))
+    for folder in source.context_folders:
+        boundary.check(folder, "the additional build context")
     for file in filter(os.path.lexists, files):
         boundary.check(file, "the file")
     if source.kind is BuildKind.RECIPE:
@@ -179,13 +185,13 @@ def check_source(source: Source, boundary: Boundary) -> None:
         check_requirements(PythonProject(directory, boundary=boundary).requirement_files(), directory, boundary)
 
 
-async def seek_approvals(source: Source, options: BuildOptions, sandbox: BuildSandbox) -> None:
+async def seek_approvals(source: Source, options: BuildOptions, sandbox: BuildSandbox, cache: BuildCache) -> None:
     """Ask now what the source's build would ask."""
     if source.kind is BuildKind.DOCKERFILE:
         await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
     elif source.kind is BuildKind.GENERATED:
         generated = await asyncio.to_thread(generated_dockerfile, source, options)
-        await may_use_logins(generated.text, sandbox)
+        await may_use_logins(generated.text, sandbox, cache)
     else:
         await sandbox.seek_approval()
 
@@ -213,7 +219,7 @@ async def build_artifact(
         sources_path = _APP
     elif source.kind is BuildKind.DOCKERFILE:
         dockerfile = parse_dockerfile(source, options, boundary)
-        image, destinations = await _build_dockerfile(source, dockerfile, options, cache, sandbox)
+        image, destinations = await _build_dockerfile(source, dockerfile, snapshot, options, cache, sandbox)
         return Artifact(source, image, image.config().process, snapshot, destinations, dockerfile.exposed_port())
     elif source.kind is BuildKind.GENERATED:
         image, destinations, sources_path = await _build_generated(source, snapshot, options, cache, sandbox)
@@ -247,7 +253,12 @@ def _roots(sandbox: BuildSandbox | None) -> tuple[Path, ...]:
 
 
 async def _build_dockerfile(
-    source: Source, dockerfile: Dockerfile, options: BuildOptions, cache: BuildCache, sandbox: BuildSandbox | None
+    source: Source,
+    dockerfile: Dockerfile,
+    files: Snapshot,
+    options: BuildOptions,
+    cache: BuildCache,
+    sandbox: BuildSandbox | None,
 ) -> tuple[LocalImage, Destinations]:
     path = _dockerfile_of(source)
     ssh = await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
@@ -256,13 +267,21 @@ async def _build_dockerfile(
         await cache.pull_anew([name for name in dockerfile.images() if name not in source.substitutes])
     with work_directory() as keys:
         secrets = replace(source.secrets, ssh=with_copied_keys(ssh, sandbox.boundary, Path(keys)) if sandbox else ssh)
-        image = await build_dockerfile(dockerfile, source.directory, cache, secrets=secrets, roots=_roots(sandbox))
+        image = await build_dockerfile(
+            dockerfile, source.directory, cache, secrets=secrets, roots=_roots(sandbox), state=ascii(files)
+        )
     if await has_triggers(dockerfile, cache):
         return image, lambda _: None
     workdir = image.config().process.get("WorkingDir") or "/"
     own_name = os.path.relpath(path, source.directory)  # noqa: ASYNC240 - no I/O
     inputs = {*_BUILD_FILES, own_name, f"{own_name}.dockerignore"}
-    return image, lambda name: None if name in inputs else dockerfile.destinations(name, workdir, source.directory)
+
+    def destinations(name: str) -> list[str] | None:
+        if name in inputs or any(map((source.directory / name).is_relative_to, source.context_folders)):
+            return None
+        return dockerfile.destinations(name, workdir, source.directory)
+
+    return image, destinations
 
 
 async def _build_generated(
@@ -275,10 +294,16 @@ async def _build_generated(
     if names := [name for name in found if f"!{name}" not in generated.ignored]:
         cache.progress(f"warning: the image may get {', '.join(names)}: name files with secrets in .dockerignore")
     dockerfile = Dockerfile(source.directory, {**source.build_args, **options.build_args}, text=generated.text)
-    with_logins = await may_use_logins(generated.text, sandbox)
+    with_logins = await may_use_logins(generated.text, sandbox, cache)
     try:
         image = await build_dockerfile(
-            dockerfile, source.directory, cache, generated.ignored, with_logins=with_logins, roots=_roots(sandbox)
+            dockerfile,
+            source.directory,
+            cache,
+            generated.ignored,
+            with_logins=with_logins,
+            roots=_roots(sandbox),
+            state=ascii(files),
         )
     except BuildError as error:
         facts = filter(None, [generated.substitution, "'sextant dev --print-dockerfile' shows the Dockerfile"])

@@ -12,7 +12,7 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile_builders import find_builder
+from sextant.images.building.dockerfile_builders import BUILDKIT, find_builder
 from sextant.images.errors import CodedError
 
 
@@ -50,10 +50,10 @@ class PythonFallback:
 
     async def _find_obstacle(self, image: str) -> str:
         """Return a clause that says why nothing can be built on ``image``, or "" once the builder can have it."""
-        if not (builder := await find_builder()):
+        if not (builder := await find_builder(cache=self._cache)):
             return "needs buildah, Podman or a running Docker"
         async with self._cache.locked(is_shared=True):
-            if builder != "buildah":
+            if builder not in (BUILDKIT, "buildah"):
                 return "" if self._cache.node_image(image) else await self._pull_into(builder, image)
             try:
                 await self._cache.base_image(image)

@@ -35,6 +35,7 @@ from sextant._project.sources.watching import Snapshot
 from sextant._project.sync.supervisor import add_supervisor
 from sextant._project.trust.sandbox import BuildSandbox
 from sextant.cluster.supervision import preflight
+from sextant.images.building._request import StepError
 from sextant.images.building.builder import extend_image
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import find_dockerfile
@@ -99,7 +100,7 @@ class ReleaseBuilder:
         """
         needs_builder = any(one.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED) for one in release.project.sources)
         if needs_builder and self._may_install:
-            if not await find_builder():
+            if not await find_builder() and not await find_builder(cache=self._cache):
                 await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
             self._may_install = False
         with explain_full_disk(self.target.layout):
@@ -117,7 +118,7 @@ class ReleaseBuilder:
                 release.build_ids[source.name] = uuid.uuid4().hex[:8]
         if self.options.trust.confirm and len(groups) > 1:  # another build's output would bury a question
             for group in groups.values():
-                await seek_approvals(group[0], self.options.build, self._sandbox)
+                await seek_approvals(group[0], self.options.build, self._sandbox, self._cache)
         try:
             async with asyncio.TaskGroup() as tasks:
                 builds = [tasks.create_task(self._build(one, is_alone=len(groups) == 1)) for one in groups.values()]
@@ -195,7 +196,8 @@ class ReleaseBuilder:
         except BuildError as error:
             sample = uncopied_sample(first.directory) if re.search(r"\.env\b", str(error)) else ""
             message = "\n".join(filter(None, [str(error), sample]))
-            if not (lines := _last_words(last_lines, str(error))):
+            output = error.output if isinstance(error, StepError) else last_lines
+            if not (lines := _last_words(output, str(error))):
                 raise BuildError(message) from error
             quoted = [(prefix or "  ") + line for line in lines]
             if _is_verdict(lines[-1], message):  # as pip's: it names the step, and ends with the step's own error
@@ -243,4 +245,5 @@ def _build_inputs(source: Source, options: BuildOptions) -> object:
         source.builder_options,
         source.pulls_bases,
         frozenset(source.substitutes.items()),
+        frozenset(source.contexts.items()),
     )

@@ -71,6 +71,12 @@ class Source:
     builder_options: tuple[str, ...] = ()
     """Options that buildah, Podman and Docker all have, such as ``--network=none``."""
     pulls_bases: bool = False
+    contexts: Mapping[str, str] = field(default_factory=dict)
+    """Those ``additional_contexts`` that are folders or URLs."""
+
+    @property
+    def context_folders(self) -> list[Path]:
+        return [Path(place) for place in self.contexts.values() if Path(place).is_absolute()]
 
 
 def find_sources(root: Path, name: str) -> list[Source]:

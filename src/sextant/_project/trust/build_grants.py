@@ -7,20 +7,21 @@ from pathlib import Path
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.trust.sandbox import BuildSandbox
-from sextant.images.building.dockerfile_builders import find_builder
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile_builders import BUILDKIT, find_builder
 from sextant.images.building.tool_settings import tool_settings
 
 _TOOLS = {"npmrc": "npm", "netrc": "Go", "settings.xml": "Maven"}
 """By the file that has their logins."""
 
 
-async def may_use_logins(dockerfile: str, sandbox: BuildSandbox | None) -> bool:
+async def may_use_logins(dockerfile: str, sandbox: BuildSandbox | None, cache: BuildCache | None = None) -> bool:
     """Whether a generated Dockerfile gets the logins of this machine's mirrors. If there are none, nobody is asked."""
     if sandbox is None or sandbox.is_required:
         return sandbox is None
     private, public = (tool_settings(dockerfile, os.environ, with_logins=one).files for one in (True, False))
     tools = [tool for file, tool in _TOOLS.items() if private.get(file) != public.get(file)]
-    if not tools or await find_builder() != "buildah":  # the others get no settings
+    if not tools or await find_builder(cache=cache) not in (BUILDKIT, "buildah"):  # the others get no settings
         return False
     return await sandbox.approver.permits(f"read the logins of your {' and '.join(tools)} registries")
 

@@ -49,6 +49,7 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
     target, arguments = service.take("build.target", ""), service.take("build.args", {})
     watch = tuple(take_watch_rules(service, boundary))
     secrets = take_secrets(service, model, boundary) if model else NO_SECRETS
+    contexts = _take_places(service, boundary)
     return Source(
         service.name,
         context,
@@ -62,6 +63,7 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
         substitutes=_take_contexts(service, model),
         builder_options=tuple(_take_builder_options(service)),
         pulls_bases=service.is_exact and service.take("build.pull", default=False),
+        contexts=contexts,
     )
 
 
@@ -72,8 +74,8 @@ def _take_builder_options(service: Service) -> Iterator[str]:
         yield f"--network={service.take('build.network')}"
     if not service.is_exact:
         return
-    if network in ("default", "host"):  # buildah's steps have the machine's network
-        service.take("build.network")
+    if network in ("default", "host") and service.take("build.network") == "host":
+        yield "--network=host"
     if service.take("build.no_cache"):
         yield "--no-cache"
     if size := service.take("build.shm_size"):
@@ -84,6 +86,21 @@ def _take_builder_options(service: Service) -> Iterator[str]:
         name, _, address = entry.partition("=")
         yield f"--add-host={name}:{'127.0.0.1' if address == HOST_GATEWAY else address}"
     service.take("build.tags")  # the image gets its names once it is built
+
+
+def _take_places(service: Service, boundary: Boundary) -> dict[str, str]:
+    """Return the URLs and the project's folders that ``additional_contexts`` names."""
+    contexts = service.unread["build"].get("additional_contexts", {})
+    places = {}
+    for name, context in list(contexts.items()):
+        folder = Path(context)
+        if context.startswith(("http://", "https://", "git@")):
+            places[name] = contexts.pop(name)
+        elif folder.is_absolute() and folder.is_dir() and boundary.contains(folder):
+            places[name] = str(Path(contexts.pop(name)).resolve())
+        elif folder.is_absolute() and folder.is_dir():
+            service.warn(f"the additional build context {folder} is outside the project: --allow-path allows it")
+    return places
 
 
 def _take_contexts(service: Service, model: Model | None) -> dict[str, str]:

@@ -8,7 +8,7 @@ from sextant.images.building.variables import expand
 
 Version = tuple[int, ...]
 
-USE_BUILDKIT = "build with BuildKit, as 'docker build' does"
+USE_BUILDKIT = "build with BuildKit, which a running cluster has if 'sextant doctor' says so"
 """The remedy for whatever buildah cannot do."""
 _LAST_WITHOUT_FLAG = {"--checksum": (1, 32), "--exclude": (1, 37), "--parents": (1, 39)}
 _LAST_WITHOUT_GIT = (1, 37)

@@ -1,5 +1,6 @@
 """The lexical rules of a Dockerfile: its size, its escape character, words, here-documents and JSON arrays."""
 
+import itertools
 import json
 import re
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from sextant.images.oci.documents import as_utf8
 MAX_BYTES = 16 << 20
 """The size of the largest Dockerfile, as in BuildKit."""
 _DIRECTIVE = re.compile(r"#\s*(syntax|escape|check)\s*=\s*(\S.*?)\s*", re.IGNORECASE)
+_STANDARD_FRONT_END = re.compile(r"#\s*(?i:syntax)\s*=\s*(docker\.io/)?docker/dockerfile([:@]\S+)?")
 WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
 HEREDOC = re.compile(r"""\d*<<(-?)(["']?)([^<\s"']+)\2""")
 _SPACED_HEREDOC_OR_WORD = re.compile(rf"(\d*<<)[ \t]+(?!-)({WORD.pattern})|{WORD.pattern}")
@@ -34,6 +36,13 @@ def escape_character(lines: list[str]) -> str:
         if directive[1].lower() == "escape" and directive[2] == "`":
             return "`"
     return "\\"
+
+
+def without_standard_front_end(lines: list[str]) -> list[str]:
+    """Blank a ``# syntax=`` that names Docker's front end, so that BuildKit uses its own, and needs no registry."""
+    directives = list(itertools.takewhile(lambda line: _DIRECTIVE.fullmatch(line.strip()), lines))
+    kept = [line for line in directives if not _STANDARD_FRONT_END.fullmatch(line.strip())]
+    return [*kept, *[""] * (len(directives) - len(kept)), *lines[len(directives) :]]
 
 
 def with_joined_markers(arguments: str, following: list[str]) -> str:

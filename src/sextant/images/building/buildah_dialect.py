@@ -18,8 +18,10 @@ from pathlib import Path, PurePosixPath
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._arguments import with_buildkits_variables
 from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
+from sextant.images.building._features import USE_BUILDKIT
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
 from sextant.images.building._references import rewrite_references
+from sextant.images.building._run_settings import compiler_caches, context_id
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_variables
 from sextant.images.building._stage_mounts import StageMount
 from sextant.images.building._workdirs import Workdirs
@@ -43,15 +45,6 @@ _MOUNT_KEYS = {"dst": "target", "destination": "target", "src": "source", "readw
 _MOUNT_KEYS["size"] = "tmpfs-size"
 _PACKAGE_CACHE = re.compile(r"/(var/(cache|lib)|etc)/(apt|apk|dnf|libdnf5|yum|zypp|pacman)\b|/var/cache/?$")
 """The folders of system package managers, which fail if another process uses them."""
-_JAVA_IMAGES = r"maven|gradle|eclipse-temurin|openjdk|amazoncorretto"
-_COMPILER_CACHES = (
-    # The official images; the cache; what a Dockerfile says if it needs the cache's files in a layer, or deletes them.
-    ("golang", "/root/.cache/go-build", r"\.cache|go-build|GOCACHE|go clean"),
-    ("golang", "/go/pkg/mod", r"/go/pkg|pkg/mod|GOMODCACHE|GOPATH|go clean|\s/go/?\s"),
-    (_JAVA_IMAGES, "/root/.m2/repository", r"\.m2|\s/root/?\s"),
-    (_JAVA_IMAGES, "/root/.gradle", r"/\.gradle|GRADLE_USER_HOME|\s/root/?\s"),
-    ("rust", "/usr/local/cargo/registry", r"/cargo\b|CARGO_HOME"),
-)
 
 
 class BuildahDialect:
@@ -93,9 +86,8 @@ class BuildahDialect:
         self.warnings: set[str] = set()
         self._version = version
         self._ignore, self._work, self._bases, self._path = ignore, work, bases, dockerfile.path
-        self._text = "\n".join(f"{step}\n" for stage in dockerfile.stages for step in stage.instructions)
         self._as_written: dict[str, str] = {}
-        self._owner = hashlib.sha256(os.fsencode(context)).hexdigest()[:16]
+        self._owner = context_id(context)
         self._has_locks = False
         self._names_a_cache = False
         self._locks_apart = False
@@ -186,7 +178,7 @@ class BuildahDialect:
         mounts = [one for flag in flags if flag.startswith("--mount=") for one in self._mounts(flag, scope, run.line)]
         caches = (mount.get("target", "") for mount in mounts if mount["type"] == "cache")
         self._names_a_cache |= any(self._names_folder(run, target, scope) for target in caches)
-        mounts = _with_one_lock([*mounts, *self._compiler_caches(scope)])
+        mounts = _with_one_lock([*mounts, *compiler_caches(self._written, self._original, scope)])
         if self._locks_apart:
             mounts = _with_lock_apart(mounts)
         if self._version < _HAS_CACHE_MOUNTS:
@@ -320,7 +312,7 @@ class BuildahDialect:
         if not all(sources) or not "".join(sources).isascii() or any(text.startswith("!") for text in patterns):
             raise InvalidArgumentError(
                 f"{self._path}:{instruction.line}: buildah cannot honour --exclude for a folder if a pattern begins "
-                "with '!', the folder's name is not ASCII, or '.' is copied too; set SEXTANT_BUILDER=docker"
+                "with '!', the folder's name is not ASCII, or '.' is copied too; " + USE_BUILDKIT
             )
         return [f"--exclude={shlex.quote(f'{source}/{pattern}')}" for source in sources for pattern in patterns]
 
@@ -378,18 +370,6 @@ class BuildahDialect:
             relative = from_root(mount.get("source", ""))
             copy_visible(self._resolved(relative, line), self._work / name / relative, self._ignore)
         return name
-
-    def _compiler_caches(self, scope: Scope) -> Iterator[dict[str, str]]:
-        """Yield cache mounts of this context alone, where the image cannot tell them from files in a layer."""
-        image = re.sub(r"^(docker\.io/)?(library/)?|[:@].*", "", scope.image)
-        if not scope.is_root:
-            return
-        for images, target, mention in _COMPILER_CACHES:
-            is_needed_later = scope.is_in_image and "go-build" not in target
-            if re.fullmatch(images, image) and not is_needed_later and not re.search(mention, self._text):
-                sharing = "locked" if "gradle" in target and "gradle" in self._text else "shared"
-                name = self._owner + target.replace("/", "-")
-                yield {"type": "cache", "id": name, "target": target, "sharing": sharing}
 
     def _copy_of_heredocs(self, instruction: Instruction, scope: Scope) -> Instruction:
         """Return a ``COPY`` that takes the here-documents from files, in a further build context."""

@@ -10,13 +10,14 @@ import hashlib
 import os
 import shutil
 import uuid
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 
 import orjson
 
 from sextant.foundation.files import write_atomic
 from sextant.images._cache_limits import mark_used
+from sextant.images.building._request import BuildKit
 from sextant.images.building._size_limit import bound_build_cache
 from sextant.images.building.leftovers import remove_leftovers
 from sextant.images.building.steps import Progress
@@ -32,6 +33,13 @@ from sextant.images.remote.access import Access
 _LOCK_POLL_SECONDS = 0.05
 _SILENT_POLLS = 20
 _LAYERS, _IMAGES, _LOCKS = "layers", "images", "locks"
+
+FindBuildKit = Callable[[bool], Awaitable[BuildKit | str]]
+"""Returns the engine's BuildKit, or why there is none. The argument says that no other builder will do."""
+
+
+async def _no_engine(_is_needed: bool) -> str:
+    return "no cluster is running"
 
 
 class _SharedContent(ContentStore):
@@ -56,6 +64,7 @@ class BuildCache:
         """Further options of ``buildah build``, which override the usual ones."""
         self.builder_options: Sequence[str] = ()
         """The same for whichever builder runs."""
+        self.find_buildkit: FindBuildKit = _no_engine
         self._renewed: dict[str, LocalImage] = {}
 
     @property

@@ -1,6 +1,6 @@
 """Reading a Dockerfile: its stages, the images that it needs, and where it copies the context's files.
 
-This module does not execute instructions; ``dockerfile_builders`` hands that to buildah, Podman or Docker.
+This module does not execute instructions; ``dockerfile_builders`` hands that to a builder.
 Upstream counterpart: BuildKit's ``frontend/dockerfile/parser``.
 """
 
@@ -35,13 +35,14 @@ from sextant.images.oci.platform import host_platform
 
 FILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
 UNAVAILABLE = ""
-"""The substitute for a named context that cannot be supplied, such as a folder. A build that uses it is refused."""
+"""The substitute for a named context that is no image. Only BuildKit can take one, if ``contexts`` has its place."""
 _MAX_INSTRUCTIONS = 5000
 _KEYWORDS = frozenset(
     "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER "  # noqa: SIM905
     "VOLUME WORKDIR".split()
 )
-_INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
+INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
+"""The build arguments that every ``RUN`` gets, also if the Dockerfile does not declare them."""
 _PREDEFINED_ARGUMENT = re.compile(r"(?i:(https?|ftp|no|all)_proxy)|BUILDKIT_\w+|SOURCE_DATE_EPOCH")
 _FLAG = re.compile(r"(--\S+)\s*")
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
@@ -77,6 +78,7 @@ class Stage:
     base: str
     flags: tuple[str, ...] = ()
     instructions: list[Instruction] = field(default_factory=list)
+    line: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +117,8 @@ class Dockerfile:
     """A parsed Dockerfile, for one target stage and one set of build arguments.
 
     ``substitutes`` maps the names of base images to those of images that are to be used in their place. ``text``, if
-    given, is the content of a Dockerfile that is not on disk, and ``path`` then only names it.
+    given, is the content of a Dockerfile that is not on disk, and ``path`` then only names it. ``contexts`` are the
+    other named contexts: each is an absolute folder, or the URL of a Git repository or of a file.
     """
 
     def __init__(
@@ -125,9 +128,11 @@ class Dockerfile:
         target: str = "",
         substitutes: Mapping[str, str] | None = None,
         text: str = "",
+        contexts: Mapping[str, str] | None = None,
     ) -> None:
         self.path, self.build_args, self.target = path, dict(build_args or {}), target
-        self.substitutes = dict(substitutes or {})
+        self.contexts = dict(contexts or {})
+        self.substitutes = dict.fromkeys(self.contexts, UNAVAILABLE) | dict(substitutes or {})
         self.text = text or read_text(path)
         check_size(len(self.text), path)
         lines = self.text.replace("\r\n", "\n").split("\n")
@@ -182,10 +187,15 @@ class Dockerfile:
             if _short_name(name) in contexts:
                 self.substitutes[name] = contexts[_short_name(name)]
 
+    def used_contexts(self) -> dict[str, str]:
+        """Return those ``contexts`` that the target needs, by the names that the Dockerfile has for them."""
+        places = {_short_name(name): place for name, place in self.contexts.items()}
+        return {name: places[_short_name(name)] for name in self._external_names() if _short_name(name) in places}
+
     def require_contexts(self) -> None:
-        """Refuse a build that needs a named context which is ``UNAVAILABLE``, as its name is no image's."""
+        """Refuse a build that needs a named context which has no place, as its name is no image's."""
         for name in self._external_names():
-            if self.substitutes.get(name) == UNAVAILABLE:
+            if self.substitutes.get(name) == UNAVAILABLE and name not in self.used_contexts():
                 raise InvalidArgumentError(
                     f"{self.path} uses the additional context {name}, which Sextant cannot supply to this build: "
                     "move its files into the build context, or build with BuildKit, as 'docker compose build' does"
@@ -197,7 +207,7 @@ class Dockerfile:
             match = _FROM.fullmatch(instruction.arguments)
             if not match or not (base := expand(match[1], self._globals).strip("\"'")):
                 raise InvalidArgumentError(f"{place}: expected FROM IMAGE [AS NAME], with a value for each variable")
-            self.stages.append(Stage((match[2] or "").lower(), base, instruction.flags))
+            self.stages.append(Stage((match[2] or "").lower(), base, instruction.flags, line=instruction.line))
         elif self.stages:
             self.stages[-1].instructions.append(instruction)
         elif instruction.keyword == "ARG":
@@ -312,7 +322,7 @@ class Dockerfile:
         steps = [*self._preamble, *(step for stage in self.stages for step in stage.instructions)]
         declarations = (step.arguments for step in steps if step.keyword in ("ARG", "ONBUILD"))
         declared = {word.partition("=")[0] for text in declarations for word in WORD.findall(text)}
-        declared |= {*_INDEX_ARGUMENTS, *self._globals}
+        declared |= {*INDEX_ARGUMENTS, *self._globals}
         arguments = self.build_args.items()
         return {name: value for name, value in arguments if name in declared or _PREDEFINED_ARGUMENT.fullmatch(name)}
 
@@ -443,7 +453,7 @@ class Dockerfile:
         """Return the ``ARG`` instructions that ``for_buildah`` adds to a stage."""
         if stage not in self.needed_stages():
             return []
-        lines = [f"ARG {name}" for name in _INDEX_ARGUMENTS if name in self.build_args]
+        lines = [f"ARG {name}" for name in INDEX_ARGUMENTS if name in self.build_args]
         if any(instruction.keyword == "RUN" for instruction in stage.instructions):
             words = [f"{name}={shlex.quote(value)}" for name, value in defaults.items()]
             lines += [f"ARG {one}" for one in ([" ".join(words)] if is_joined and words else words)]

@@ -1,7 +1,8 @@
-"""Building a Dockerfile with an existing builder: buildah, else Podman, else Docker.
+"""Building a Dockerfile with an existing builder: the local cluster's BuildKit, buildah, Podman or Docker.
 
-buildah keeps its layers inside the build cache and is handed every base image, so it needs no configuration of its
-own. Podman and Docker use their usual storage and registry settings, and are handed only the images that the node has.
+BuildKit and buildah are handed every base image and this machine's settings, so they need no configuration of their
+own, and BuildKit takes buildah's place wherever it can be had. Podman and Docker use their usual storage and registry
+settings, and are handed only the images that the node has. A machine that builds with one of them stays with it.
 """
 
 import asyncio
@@ -11,7 +12,7 @@ import os
 import re
 import tempfile
 import uuid
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,9 +24,13 @@ from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
+from sextant.images.building._buildkit.build import BuildKitBuild
 from sextant.images.building._context_copy import copy_sources
-from sextant.images.building._features import unsupported_use
+from sextant.images.building._features import USE_BUILDKIT, unsupported_use
+from sextant.images.building._handover import Handover
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, OccupiedTargets, layers_have
+from sextant.images.building._request import IGNORE_FILE, BuildKit, Request, StepError
+from sextant.images.building._run_settings import RUN_BUNDLE, machine_settings
 from sextant.images.building._runtime import runtime_options
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, short_path
 from sextant.images.building._settings import lost_settings, single_ports
@@ -39,7 +44,7 @@ from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
 from sextant.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers, storage_has_image
 from sextant.images.building.rlimits import ulimit_options
 from sextant.images.building.steps import BuildError, Progress, run_step
-from sextant.images.building.tool_settings import MOUNT_POINT, overriding_variables, tool_settings
+from sextant.images.building.tool_settings import MOUNT_POINT
 from sextant.images.errors import CodedError, InvalidArgumentError, UnavailableError
 from sextant.images.local import LocalImage, load_image
 from sextant.images.oci.documents import as_utf8
@@ -56,36 +61,52 @@ from sextant.images.oci.manifest import (
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.wire.http.proxies import PROXY_VARIABLES
-from sextant.wire.trust import BUNDLE_VARIABLES, bundle_file, names_roots
 
 BUILDERS = ("buildah", "podman", "docker")
+"""The builders that are programs on the PATH, in the order of preference."""
+BUILDKIT = "buildkit"
+_ENGINES = ("podman", "docker")
 BUILDER_VARIABLE = "SEXTANT_BUILDER"
-_IGNORE_FILE = "Dockerfile.dockerignore"
-_RUN_BUNDLE = "/run/ca-bundle.pem"
-"""Where ``RUN`` finds this machine's CAs. The image gets at most the empty mount point."""
+_KEPT = "note: keeping the image that {} has built, as its inputs are unchanged"
 _STORAGE_RACE = re.compile(r"checking if cached image exists|layer not known|image not known")
 """How buildah fails when it comes upon an image that a build beside it is still writing."""
 _ENGINE_TRIGGER = re.compile(rb'"OnBuild":\s*\[\s*"|\bONBUILD ')
 """In the output of ``image inspect``. Docker shows the setting, and Podman only the image's history."""
 _ATTEMPTS = 3
 _NEWER_SYNTAX = re.compile(r"(COPY|ADD|RUN) only supports|invalid mount type|unknown flag: --build-context")
+_ONLY_FOR_BUILDAH = re.compile(r"unexpected key '(z|relabel|consistency|bind-propagation)'", re.IGNORECASE)
+"""How BuildKit refuses the mount options that only buildah has."""
 _OLDEST_COMPLETE = (1, 27)
 """Older buildah, such as Ubuntu 22.04's, lacks further build contexts, so Docker is preferred to it."""
 _STEP = re.compile(r"(?P<prefix>(?:\[(?P<stage>\d+)/\d+\] )?STEP )(?P<number>\d+)/(?P<total>\d+): (?P<instruction>.*)")
 
 
-async def find_builder(dockerfile: Dockerfile | None = None) -> str:
+async def find_builder(dockerfile: Dockerfile | None = None, cache: BuildCache | None = None) -> str:
     """Return the builder that ``$SEXTANT_BUILDER`` names, else the first that works here; empty if there is none.
 
-    Docker comes first if buildah lacks something that ``dockerfile`` uses.
+    BuildKit is found only through a ``cache``.
     """
+    program, buildkit = await _find_builders(dockerfile, cache)
+    return BUILDKIT if isinstance(buildkit, BuildKit) else program
+
+
+async def _find_builders(dockerfile: Dockerfile | None, cache: BuildCache | None) -> tuple[str, BuildKit | str]:
+    """Return the program that could build, if any, and BuildKit if that comes first, or else why it does not."""
     chosen = os.environ.get(BUILDER_VARIABLE, "")
-    if chosen and chosen not in BUILDERS:
-        raise InvalidArgumentError(
-            f"{BUILDER_VARIABLE}={chosen} names no builder (valid values: {', '.join(BUILDERS)})"
-        )
-    if chosen:
-        return chosen if find_program(chosen) else ""
+    if chosen and chosen not in (BUILDKIT, *BUILDERS):
+        valid = ", ".join((BUILDKIT, *BUILDERS))
+        raise InvalidArgumentError(f"{BUILDER_VARIABLE}={chosen} names no builder (valid values: {valid})")
+    if chosen in BUILDERS:
+        return chosen if find_program(chosen) else "", f"{BUILDER_VARIABLE} is {chosen}"
+    program = "" if chosen else await _find_program(dockerfile)
+    has_contexts = bool(dockerfile and dockerfile.used_contexts())
+    if cache is None or (program in _ENGINES and not has_contexts):
+        return program, f"this machine builds with {program}"
+    return program, await cache.find_buildkit(not program or has_contexts)
+
+
+async def _find_program(dockerfile: Dockerfile | None) -> str:
+    """Return the first of ``BUILDERS`` that works. Docker comes first if buildah lacks what ``dockerfile`` uses."""
     installed = list(filter(find_program, BUILDERS))
     if {"buildah", "docker"} <= set(installed):
         version = await asyncio.to_thread(_version_of, find_program("buildah"))
@@ -99,7 +120,7 @@ async def find_builder(dockerfile: Dockerfile | None = None) -> str:
 
 
 async def _has_foreign_engine() -> bool:
-    """Whether Docker's client reaches an engine other than Sextant's own, which builds with buildah too."""
+    """Whether Docker's client reaches an engine other than Sextant's own, which is no further builder."""
     outcome = await run_program(find_program("docker"), "version")
     return outcome.code == 0 and b"Server: Sextant" not in getattr(outcome, "out", b"")
 
@@ -113,21 +134,20 @@ async def build_dockerfile(
     with_logins: bool = False,
     secrets: BuildSecrets = NO_SECRETS,
     roots: Sequence[Path] = (),
+    state: str = "",
 ) -> LocalImage:
     """Build a Dockerfile for the host's platform and store the image in the cache.
 
     The caller holds the cache's lock. ``ignored`` are rules to use in place of the context's ignore file.
     ``with_logins`` lets ``RUN`` use this machine's logins for its package mirrors. ``roots`` are the folders of
     an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that,
-    and the other builders a copy of any.
+    and the other builders a copy of any. ``state`` is a text that changes with the context's files. With one, the
+    last image is kept if nothing but the builder has changed.
     """
     dockerfile.require_contexts()
-    builder = await find_builder(dockerfile)
-    if not builder:
-        raise UnavailableError(
-            f"{dockerfile.path} needs {os.environ.get(BUILDER_VARIABLE) or 'buildah, Podman or a running Docker'}: "
-            f"install one, as with '{install_hint('buildah')}' or 'sextant up --install'"
-        )
+    program, buildkit = await _find_builders(dockerfile, cache)
+    if isinstance(buildkit, str):
+        _require_program(dockerfile, program, buildkit)
     context = await asyncio.to_thread(context.resolve)
     if roots and not any(map(context.is_relative_to, roots)):
         raise InvalidArgumentError(f"the build context leads to {context}, outside the project")
@@ -135,27 +155,95 @@ async def build_dockerfile(
         work = Path(name)
         # Every builder looks for the ignore file beside the Dockerfile that it is given.
         if ignored is not None:
-            (work / _IGNORE_FILE).write_text("\n".join(ignored), errors="surrogateescape")
+            (work / IGNORE_FILE).write_text("\n".join(ignored), errors="surrogateescape")
         elif ignore_file := find_ignore_file(context, dockerfile.path):
-            (work / _IGNORE_FILE).write_bytes(as_utf8(ignore_file.read_bytes()))
-        if builder == "buildah":
-            buildah = _Buildah(cache, with_logins=with_logins, secrets=secrets)
-            return await buildah.build(
-                dockerfile, context, work, needs_copy=any(root in context.parents for root in roots)
-            )
+            (work / IGNORE_FILE).write_bytes(as_utf8(ignore_file.read_bytes()))
+        request = Request(dockerfile, context, work, secrets, roots, with_logins)
+        if isinstance(buildkit, BuildKit) or program == "buildah":
+            return await _build_on_own_bases(request, program, buildkit, cache, state)
         return await _build_with_engine(
-            find_program(builder), dockerfile, context, cache, work, secrets, needs_copy=bool(roots)
+            find_program(program), dockerfile, context, cache, work, secrets, needs_copy=bool(roots)
         )
+
+
+def _require_program(dockerfile: Dockerfile, program: str, no_buildkit: str) -> None:
+    """Raise unless ``program`` can build a Dockerfile. ``no_buildkit`` says why BuildKit does not."""
+    chosen = os.environ.get(BUILDER_VARIABLE, "")
+    if contexts := dockerfile.used_contexts():
+        raise InvalidArgumentError(
+            f"{dockerfile.path} uses the additional context {next(iter(contexts))}, which needs BuildKit: "
+            f"{no_buildkit}; or move its files into the build context"
+        )
+    if chosen == BUILDKIT:
+        raise UnavailableError(f"{dockerfile.path} cannot be built with {BUILDER_VARIABLE}={chosen}: {no_buildkit}")
+    if not program:
+        raise UnavailableError(
+            f"{dockerfile.path} needs {chosen or 'buildah, Podman or a running Docker'}: "
+            f"install one, as with '{install_hint('buildah')}' or 'sextant up --install'"
+        )
+
+
+async def _build_on_own_bases(
+    request: Request, program: str, buildkit: BuildKit | str, cache: BuildCache, state: str
+) -> LocalImage:
+    """Build with BuildKit if it is given and does all that buildah would, else with buildah."""
+    dockerfile = request.dockerfile
+    bases = {name: await _base_image(name, dockerfile, cache) for name in dockerfile.images()}
+    handover = Handover(request, bases, cache, state)
+    may_keep = bool(state) and cache.reuses_steps
+    has_buildah = program == "buildah" and not dockerfile.used_contexts()
+    if isinstance(buildkit, BuildKit):
+        if may_keep and handover.may_be_buildahs and (image := await _Buildah.find_cached(request, bases, cache)):
+            cache.progress(_KEPT.format("buildah"))
+            return image
+        build = await asyncio.to_thread(BuildKitBuild, buildkit, request, bases, cache)
+        if image := await _try_buildkit(build, cache.progress, may_leave=has_buildah):
+            handover.note(image, is_buildkits=True)
+            return image
+    if may_keep and (image := handover.unchanged_of_buildkit()):
+        cache.progress(_KEPT.format("BuildKit"))
+        return image
+    buildah = _Buildah(cache, with_logins=request.with_logins, secrets=request.secrets, images=bases)
+    image = await buildah.build(dockerfile, request.context, request.work, needs_copy=request.is_below_a_root)
+    handover.note(image, is_buildkits=False)
+    return image
+
+
+async def _try_buildkit(build: BuildKitBuild, progress: Progress, *, may_leave: bool) -> LocalImage | None:
+    """Return BuildKit's image, or None if it ``may_leave`` the build to buildah, and has a reason to."""
+    obstacle = build.obstacle()
+    if obstacle and may_leave:
+        progress(f"note: building with buildah: {obstacle}")
+        return None
+    if obstacle:
+        progress(f"warning: {obstacle}")
+    try:
+        return await build.run()
+    except StepError as error:
+        if not may_leave or not (refusal := _ONLY_FOR_BUILDAH.search(str(error))):
+            raise
+        progress(f"note: building with buildah: BuildKit has no mount option {refusal[1]}")
+        return None
+
+
+async def _base_image(name: str, dockerfile: Dockerfile, cache: BuildCache) -> LocalImage:
+    try:
+        return await cache.base_image(dockerfile.substitutes.get(name, name))
+    except CodedError as error:
+        remedy = "where no registry can be reached, load it with 'sextant image load'"
+        remedy = remedy if isinstance(error, UnavailableError) else "'sextant image load' supplies a local one"
+        raise BuildError(f"{dockerfile.path} needs the image {name}: {error}; {remedy}") from error
 
 
 async def has_triggers(dockerfile: Dockerfile, cache: BuildCache) -> bool:
     """Whether a Dockerfile that was just built may have read its context in an ``ONBUILD``, its own or a base's."""
     triggers = dockerfile.own_triggers()
     builder = await find_builder(dockerfile)
+    has_own_store = builder in _ENGINES and not dockerfile.used_contexts()
     for name in (dockerfile.substitutes.get(name, name) for name in dockerfile.images()):
-        if image := await cache.base_image(name) if builder == "buildah" else cache.node_image(name):
+        if image := cache.node_image(name) if has_own_store else await cache.base_image(name):
             triggers += image.config().process.get("OnBuild") or ()
-        elif builder:
+        else:
             found = await run_program(find_program(builder), "image", "inspect", name)
             if _ENGINE_TRIGGER.search(found.out):
                 return True
@@ -203,8 +291,18 @@ class _StepNumbering:
 
 
 class _Buildah:
-    def __init__(self, cache: BuildCache, *, with_logins: bool, secrets: BuildSecrets = NO_SECRETS) -> None:
+    def __init__(
+        self,
+        cache: BuildCache,
+        *,
+        with_logins: bool,
+        secrets: BuildSecrets = NO_SECRETS,
+        images: Mapping[str, LocalImage] | None = None,
+        may_unpack: bool = True,
+    ) -> None:
         self._cache, self._with_logins, self._secrets = cache, with_logins, secrets
+        self._images = images or {}
+        self._may_unpack = may_unpack
         self._diff_ids: dict[str, Sequence[str]] = {}
         self._bases: dict[str, JSONObject] = {}
         self._home = home = cache.root / "buildah"
@@ -212,6 +310,26 @@ class _Buildah:
         self._command = buildah_command(cache.root)
         self._env = {"TMPDIR": str(home / "tmp")}  # RUN --mount=type=cache lives there
         self._env["DOCKER_CONFIG"] = ""  # buildah pulls nothing, but fails if that folder has no config.json
+
+    @classmethod
+    async def find_cached(
+        cls, request: Request, bases: Mapping[str, LocalImage], cache: BuildCache
+    ) -> LocalImage | None:
+        """Return the image of an earlier build with the same inputs, if there is one. No ``RUN`` can start."""
+        has_storage = find_program("buildah") and storage_drivers(cache.root / "buildah/storage")
+        if not has_storage or request.dockerfile.used_contexts():
+            return None
+        known = set(cache.content.digests())
+        silent = cache.reporting_to(lambda _line: None)
+        silent.buildah_options = [f"--runtime={find_program('false')}"]
+        buildah = cls(silent, with_logins=request.with_logins, secrets=request.secrets, images=bases, may_unpack=False)
+        try:
+            image = await buildah.build(
+                request.dockerfile, request.context, request.work, needs_copy=request.is_below_a_root
+            )
+        except (BuildError, InvalidArgumentError):  # a step is not cached, or is not for buildah
+            return None
+        return image if image.top.digest in known else None
 
     async def _prefer_overlay(self) -> None:
         """Select buildah's overlay driver for a new storage if possible.
@@ -235,12 +353,12 @@ class _Buildah:
 
     async def build(self, dockerfile: Dockerfile, context: Path, work: Path, *, needs_copy: bool = False) -> LocalImage:
         if lack := unsupported_use(dockerfile, await asyncio.to_thread(_version_of, self._command[0])):
-            raise BuildError(f"{lack}: rewrite that line, or build with a newer buildah or with Docker's BuildKit")
+            raise BuildError(f"{lack}: rewrite that line, get a newer buildah, or {USE_BUILDKIT}")
         async with self._cache.making("storage", "buildah's storage"):
             self._command = buildah_command(self._cache.root)  # a build beside this one may have created the storage
             await self._prefer_overlay()
             await self._create_storage()
-        image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
+        image_ids = {name: await self._import(name, work) for name in dockerfile.images()}
         dockerfile = dockerfile.with_triggers({name: _first_steps(base) for name, base in self._bases.items()})
         while True:
             with work_directory(work) as attempt:
@@ -251,7 +369,7 @@ class _Buildah:
         self, dockerfile: Dockerfile, context: Path, work: Path, image_ids: dict[str, str], *, needs_copy: bool
     ) -> LocalImage | None:
         """Build once. Return None if buildah has deleted the target of a mount, which the next attempt keeps."""
-        ignore = DockerIgnore.load(context, ignore_file := work.parent / _IGNORE_FILE)
+        ignore = DockerIgnore.load(context, ignore_file := work.parent / IGNORE_FILE)
         targets = OccupiedTargets(self._home / "storage", dockerfile)
         version = await asyncio.to_thread(_version_of, self._command[0])
         dialect = await asyncio.to_thread(
@@ -270,9 +388,7 @@ class _Buildah:
         )
         for warning in sorted(dialect.warnings):
             self._cache.progress(f"warning: {warning}")
-        variables, options = await asyncio.to_thread(self._machine_settings, dockerfile, work)
-        for name in await asyncio.to_thread(overriding_variables, context, ignore):
-            variables.pop(name, None)
+        variables, options = await asyncio.to_thread(self._machine_settings, dockerfile, context, ignore, work)
         is_joined = len(variables) > 1 and version >= (1, 28)  # older ones allow one name in an ARG
         text = dialect.dockerfile.for_buildah(image_ids, variables, is_joined=is_joined)
         (work / "Dockerfile").write_text(text, errors="surrogateescape")
@@ -375,39 +491,37 @@ class _Buildah:
             if may_retry and _STORAGE_RACE.search(str(error)):
                 return False
             if _NEWER_SYNTAX.search(str(error)):
-                remedy = f"this buildah is too old for that flag: drop it, or set {BUILDER_VARIABLE}=docker"
+                remedy = f"this buildah is too old for that flag: drop it, or {USE_BUILDKIT}"
                 raise BuildError(f"{error}; {remedy}") from error
             raise
         return True
 
-    def _machine_settings(self, dockerfile: Dockerfile, work: Path) -> tuple[dict[str, str], list[str]]:
+    def _machine_settings(
+        self, dockerfile: Dockerfile, context: Path, ignore: DockerIgnore, work: Path
+    ) -> tuple[dict[str, str], list[str]]:
         """Return the variables and volumes that give ``RUN``, but not the image, this machine's CAs and registries."""
-        settings = tool_settings(dockerfile.text, os.environ, with_logins=self._with_logins)
+        settings, bundle = machine_settings(dockerfile, context, ignore, with_logins=self._with_logins)
         variables, volumes = settings.variables, []
         if settings.files:
             settings.write(work / "settings")
             volumes.append(f"--volume={work}/settings:{MOUNT_POINT}:ro")
         if YARN_FILE in settings.files:
             volumes.append(f"--volume={work}/settings/{YARN_FILE}:/{YARN_FILE}:ro")
-        if bundle := bundle_file(os.environ) if names_roots(os.environ) else None:
-            variables = dict.fromkeys(BUNDLE_VARIABLES, _RUN_BUNDLE) | variables
-            volumes.append(f"--volume={bundle}:{_RUN_BUNDLE}:ro")
+        if bundle:
+            volumes.append(f"--volume={bundle}:{RUN_BUNDLE}:ro")
         return variables, volumes
 
-    async def _import(self, name: str, dockerfile: Dockerfile, work: Path) -> str:
+    async def _import(self, name: str, work: Path) -> str:
         """Put a base image into buildah's storage unless it is there, and return its id."""
-        try:
-            image = await self._cache.base_image(dockerfile.substitutes.get(name, name))
-        except CodedError as error:
-            remedy = "where no registry can be reached, load it with 'sextant image load'"
-            remedy = remedy if isinstance(error, UnavailableError) else "'sextant image load' supplies a local one"
-            raise BuildError(f"{dockerfile.path} needs the image {name}: {error}; {remedy}") from error
+        image = self._images[name]
         self._cache.remember_layers(image)
         version = await asyncio.to_thread(_version_of, self._command[0])
         manifest = _as_base(image, hides_volumes=version < KEEPS_VOLUME_WRITES)
         marker = self._home / "storage" / f"imported-{_hex(manifest.config)}"  # saves asking buildah at every build
         async with self._cache.making(marker.name, name):
             if not marker.exists() or not storage_has_image(marker.parent, _hex(manifest.config)):
+                if not self._may_unpack:
+                    raise BuildError(f"buildah has never built on {name}")
                 self._cache.progress(f"unpacking {name}")
                 await self._unpack(image, manifest, work)
                 marker.touch()
@@ -565,7 +679,7 @@ async def _build_with_engine(
     options += [f"--build-context={base}=docker-image://{other}" for base, other in dockerfile.substitutes.items()]
     if needs_copy:
         sources = await _engine_sources(program, dockerfile, cache.progress)
-        ignore = DockerIgnore.load(context, work / _IGNORE_FILE)
+        ignore = DockerIgnore.load(context, work / IGNORE_FILE)
         await asyncio.to_thread(copy_sources, context, sources, work / "context", ignore)
         context = work / "context"
     await run_step(f"building {dockerfile.path}", [program, "build", *options, str(context)], cache.progress)

@@ -1,6 +1,8 @@
 """``sextant image build``, ``push`` and ``sbom``."""
 
 import json
+import os
+import re
 import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -15,15 +17,52 @@ from sextant.cli.output import show
 from sextant.cluster.layout import Layout
 
 if TYPE_CHECKING:
+    from sextant.images.building.dockerfile import Dockerfile
     from sextant.images.local import LocalImage
     from sextant.images.remote.access import Access
 
+_IMAGE = "docker-image://"
+_SECRET = re.compile(r"id=(?P<id>[^,]+)(,(src|source)=(?P<file>.+)|,env=(?P<variable>[^,]+))?")
 
-def _substitutes(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, str]:
-    pairs = dict(word.partition("=docker-image://")[::2] for word in words)
-    if wrong := [name for name, image in pairs.items() if not (name and image)]:
-        raise click.BadParameter(f"{wrong[0]!r} is not NAME=docker-image://IMAGE")
-    return pairs
+
+def _named_contexts(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, str]:
+    places = {}
+    for word in words:
+        name, _, place = word.partition("=")
+        if name and re.fullmatch(r"(docker-image://|https?://|git@).+", place):
+            places[name] = place
+        elif name and place and Path(place).is_dir():
+            places[name] = str(Path(place).resolve())
+        else:
+            raise click.BadParameter(f"{word!r} is not NAME=docker-image://IMAGE, NAME=FOLDER or NAME=URL")
+    return places
+
+
+def _secrets(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, bytes]:
+    """Read each secret. As in Docker, one without a source is the variable of its name."""
+    values = {}
+    for word in words:
+        match = _SECRET.fullmatch(word)
+        if not match:
+            raise click.BadParameter(f"{word!r} is not id=ID,src=FILE or id=ID,env=VARIABLE")
+        variable = match["variable"] or match["id"]
+        if not match["file"] and variable not in os.environ:
+            raise click.BadParameter(f"the variable {variable} is not set")
+        try:
+            values[match["id"]] = (
+                Path(match["file"]).read_bytes() if match["file"] else os.fsencode(os.environ[variable])
+            )
+        except OSError as problem:
+            raise click.BadParameter(f"{match['file']}: {problem.strerror}") from problem
+    return values
+
+
+def _parse_dockerfile(path: Path, build_args: dict[str, str], target: str, contexts: dict[str, str]) -> "Dockerfile":
+    from sextant.images.building.dockerfile import Dockerfile
+
+    images = {name: place.removeprefix(_IMAGE) for name, place in contexts.items() if place.startswith(_IMAGE)}
+    others = {name: place for name, place in contexts.items() if name not in images}
+    return Dockerfile(path, build_args, target, images, contexts=others)
 
 
 def _words(_context: click.Context, _option: click.Parameter, text: str) -> tuple[str, ...]:
@@ -40,11 +79,22 @@ def _words(_context: click.Context, _option: click.Parameter, text: str) -> tupl
 @build_arg_option
 @click.option(
     "--build-context",
-    "substitutes",
+    "contexts",
     multiple=True,
-    callback=_substitutes,
-    metavar="NAME=docker-image://IMAGE",
-    help="Use IMAGE where the Dockerfile names the image NAME; repeatable.",
+    callback=_named_contexts,
+    metavar="NAME=PLACE",
+    help="Where the Dockerfile names NAME, use docker-image://IMAGE or, with BuildKit, a folder or a URL; repeatable.",
+)
+@click.option(
+    "--secret",
+    "secrets",
+    multiple=True,
+    callback=_secrets,
+    metavar="id=ID,src=FILE",
+    help="A secret for RUN --mount=type=secret, from a file or from env=VARIABLE; repeatable.",
+)
+@click.option(
+    "--ssh", multiple=True, metavar="ID[=PATH]", help="An SSH agent or key for RUN --mount=type=ssh; repeatable."
 )
 @click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
 @click.option("--base", metavar="NAME", help="Override the recipe's base image.")
@@ -55,7 +105,7 @@ def _words(_context: click.Context, _option: click.Parameter, text: str) -> tupl
 @click.option("--load", "is_loaded", is_flag=True, help="Load the image into this machine's node.")
 @click.option("--push", "is_pushed", is_flag=True, help="Push the image to its registry.")
 @click.option("-o", "--output", type=NEW_FILE, help="Write an OCI archive, for 'sextant image load'.")
-@click.option("--pull-only", is_flag=True, help="Only pull a Dockerfile's base images, for buildah to use later.")
+@click.option("--pull-only", is_flag=True, help="Only pull a Dockerfile's base images, for later builds.")
 @data_dir_option
 @with_access
 async def build(
@@ -94,16 +144,21 @@ async def build(
 async def _pull_base_images(layout: Layout, access: "Access", source: dict[str, Any]) -> None:
     """Put the images that a Dockerfile needs into the build cache. ``source`` holds the options of the build."""
     from sextant.cluster.images import open_build_cache
-    from sextant.images.building.dockerfile import Dockerfile
     from sextant.images.building.recipe import dockerfile_of
 
     if not (path := source["file"] or dockerfile_of(source["recipe"])):
         raise click.UsageError("--pull-only is for Dockerfiles: name one with --file")
-    dockerfile = Dockerfile(path, source["build_args"], source["target"], source["substitutes"])
+    dockerfile = _parse_dockerfile(path, source["build_args"], source["target"], source["contexts"])
     cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
     async with cache.locked(is_shared=True):
         for name in dockerfile.images():
             await cache.base_image(dockerfile.substitutes.get(name, name))
+
+
+def _parse_ssh(entries: tuple[str, ...]) -> dict[str, str]:
+    from sextant._project.trust.build_grants import parse_ssh
+
+    return parse_ssh(entries)
 
 
 @asynccontextmanager
@@ -116,28 +171,31 @@ async def _built(
     target: str,
     base: str | None,
     python_sources: bool = False,
-    substitutes: dict[str, str] | None = None,
+    contexts: dict[str, str] | None = None,
     command: tuple[str, ...] = (),
     output: Path | None = None,
+    secrets: dict[str, bytes] | None = None,
+    ssh: tuple[str, ...] = (),
 ) -> AsyncIterator["LocalImage"]:
     """Build the image that the options of ``sextant image build`` describe, and yield it.
 
     Its blobs are valid until the context exits.
     """
     from sextant.cluster.images import open_build_cache
+    from sextant.images.building._secrets import BuildSecrets
     from sextant.images.building.builder import build_image
-    from sextant.images.building.dockerfile import Dockerfile
     from sextant.images.building.dockerfile_builders import build_dockerfile
     from sextant.images.building.dockerignore import rules_without
     from sextant.images.building.recipe import dockerfile_of, load_recipe
 
     cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
+    is_for_dockerfile = bool(build_args or target or contexts or secrets or ssh)
     if python_sources:
         from sextant._project.builds.building import BuildOptions, build_artifact
         from sextant._project.sources.project import BuildKind, Source
         from sextant._project.sources.python_project import PythonProject
 
-        if file or build_args or substitutes or target or base or not PythonProject.is_at(recipe):
+        if file or is_for_dockerfile or base or not PythonProject.is_at(recipe):
             raise click.UsageError(
                 "--python-sources takes a folder with a pyproject.toml or a requirements.txt, and no Dockerfile or base"
             )
@@ -150,14 +208,17 @@ async def _built(
     if dockerfile := file or dockerfile_of(recipe):
         if base:
             raise click.UsageError(f"--base is for recipes, and {dockerfile} is a Dockerfile: use --build-arg")
-        parsed = Dockerfile(dockerfile, build_args, target, substitutes)
+        parsed = _parse_dockerfile(dockerfile, build_args, target, contexts or {})
+        given = BuildSecrets(secrets or {}, _parse_ssh(ssh) if ssh else {})
         context = recipe if recipe.is_dir() else recipe.parent
         ignored = rules_without(output, context, dockerfile) if output else None
         async with cache.locked(is_shared=True):
-            yield await build_dockerfile(parsed, context, cache, ignored)
+            yield await build_dockerfile(parsed, context, cache, ignored, secrets=given)
         return
-    if build_args or target or substitutes:
-        raise click.UsageError("--build-arg, --build-context and --target are for Dockerfiles: name one with --file")
+    if is_for_dockerfile:
+        raise click.UsageError(
+            "--build-arg, --build-context, --secret, --ssh and --target are for Dockerfiles: name one with --file"
+        )
     wanted, directory = load_recipe(recipe)
     wanted.base = base or wanted.base
     with scratch_content() as content:

@@ -1,0 +1,160 @@
+"""One run of ``buildctl build``."""
+
+import asyncio
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+import orjson
+
+from sextant.images.building._buildkit.adaptation import Adaptation, context_name
+from sextant.images.building._buildkit.transcript import Transcript
+from sextant.images.building._context_copy import copy_sources
+from sextant.images.building._request import BuildKit, Request, StepError
+from sextant.images.building._run_settings import context_id
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile import Dockerfile
+from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.building.steps import BuildError, run_step
+from sextant.images.local import LocalImage
+from sextant.images.oci.manifest import Descriptor, parse_manifest
+
+_STORE = "bases"
+_MAX_SECRET_BYTES = 500 << 10
+_LOOPBACK_URL = re.compile(r"://([^/\s]*@)?(localhost|127\.[\d.]+|\[::1\])(?![\w.-])")
+_LOOPBACK_HOST = re.compile(r"--add-host=[^:]*:127\..*|--network=host")
+_TRANSLATED_OPTIONS = ("--network=", "--no-cache", "--shm-size=", "--label=", "--add-host=")
+_QUIET = {"OTEL_TRACES_EXPORTER": "none", "OTEL_METRICS_EXPORTER": "none"}
+"""The shell's OpenTelemetry settings are meant for the user's programs."""
+
+
+class BuildKitBuild:
+    """A build of ``request`` on the base images ``bases``. Preparing it reads files, so it may block."""
+
+    def __init__(
+        self, buildkit: BuildKit, request: Request, bases: Mapping[str, LocalImage], cache: BuildCache
+    ) -> None:
+        self._buildkit = buildkit
+        self._request = request
+        self._cache = cache
+        self._dockerfile = dockerfile = request.dockerfile
+        self._ignore = DockerIgnore.load(request.context, request.ignore_file)
+        self._adaptation = Adaptation(dockerfile, request.context, self._ignore, bases, with_logins=request.with_logins)
+        self._triggers = dockerfile.own_triggers()
+        for image in bases.values():
+            self._triggers += image.config().process.get("OnBuild") or ()
+
+    def obstacle(self) -> str:
+        """Return what this build has under buildah and would lack under BuildKit, or ""."""
+        adaptation = self._adaptation
+        if not self._buildkit.has_machines_network and self._names_loopback():
+            return "without root, BuildKit does not reach this machine's loopback"
+        if (adaptation.variables or adaptation.files) and any(re.match(r"(?i)RUN\b", one) for one in self._triggers):
+            return "BuildKit cannot give ONBUILD RUN this machine's proxies, CAs and registries"
+        if any(
+            len(value) > _MAX_SECRET_BYTES
+            for value in (*adaptation.secrets.values(), *self._request.secrets.values.values())
+        ):
+            return "a secret, or this machine's CAs, exceed BuildKit's limit of 500 KiB"
+        if re.search("[\udc80-\udcff]", "".join([self._dockerfile.text, *self._dockerfile.build_args.values()])):
+            return "BuildKit takes only UTF-8 in a Dockerfile and its arguments"
+        for option in self._cache.builder_options:
+            if not option.startswith(_TRANSLATED_OPTIONS):
+                return f"BuildKit has no option {option.partition('=')[0]}"
+        return ""
+
+    def _names_loopback(self) -> bool:
+        """Whether a step is seen to use a server on this machine's loopback, such as a proxy or a package index."""
+        steps = [step for stage in self._dockerfile.needed_stages() for step in stage.instructions]
+        if not self._triggers and not any(step.keyword in ("RUN", "ADD") for step in steps):
+            return False
+        texts = [str(step) for step in steps if step.keyword in ("RUN", "ADD", "ARG", "ENV")]
+        texts += self._dockerfile.build_args.values()
+        texts += [value if "://" in value else f"://{value}" for value in self._proxies_and_registries()]
+        return any(map(_LOOPBACK_URL.search, texts)) or any(map(_LOOPBACK_HOST.fullmatch, self._cache.builder_options))
+
+    def _proxies_and_registries(self) -> Iterator[str]:
+        yield from (value for name, value in self._adaptation.variables.items() if name.upper() != "NO_PROXY")
+        yield from (content.decode(errors="replace") for content in self._adaptation.files.values())
+
+    async def run(self) -> LocalImage:
+        """Build, and return the image in the build cache."""
+        cache, metadata = self._cache, self._request.work / "metadata.json"
+        command = [self._buildkit.client, f"--addr={self._buildkit.address}", "build", "--progress=plain"]
+        command += await asyncio.to_thread(self._write_inputs)
+        command += _options(self._dockerfile, cache, is_on_host=self._buildkit.has_machines_network)
+        folder = str(cache.content.blobs.absolute()).replace('"', '""')
+        exporter = f'type=sextant-blobs,"folder={folder}",shared-key={context_id(self._request.context)}'
+        command += [f"--output={exporter},oci-mediatypes=true", f"--metadata-file={metadata}"]
+        transcript = Transcript(cache.progress, self._adaptation.added_flags)
+        try:
+            await run_step(f"building {self._dockerfile.path}", command, transcript.take, env=_QUIET)
+        except BuildError as error:
+            if not transcript.error:
+                raise
+            place = f"{self._dockerfile.path}:{transcript.failed_line}".removesuffix(":0")
+            raise StepError(f"building {place} failed: {transcript.error}", transcript.failed_output) from error
+        manifest = cache.content.read(orjson.loads(metadata.read_bytes())["containerimage.digest"])
+        return LocalImage(cache.content, Descriptor.of(parse_manifest(manifest).media_type, manifest))
+
+    def _write_inputs(self) -> list[str]:
+        """Put the Dockerfile, the secrets and copies of untrusted folders in place, and return their flags."""
+        request, work = self._request, self._request.work
+        definition = work / "definition"
+        definition.mkdir()
+        (definition / "Dockerfile").write_text(self._adaptation.text, errors="surrogateescape")
+        rules = request.ignore_file.read_bytes() if request.ignore_file.exists() else b""
+        (definition / "Dockerfile.dockerignore").write_bytes(rules + b"\n")  # if empty, the context's would apply
+        sources = {"."} if self._triggers else self._dockerfile.context_sources()
+        flags = ["--frontend=dockerfile.v0", f"--local=dockerfile={definition}"]
+        flags.append(self._local("context", request.context, sources, self._ignore))
+        flags.append(f"--oci-layout={_STORE}={self._cache.content.blobs.parents[1]}")
+        for name, image in self._adaptation.images.items():
+            flags.append(f"--opt=context:{name}=oci-layout://{_STORE}@{image.top.digest}")
+        for name, place in self._dockerfile.used_contexts().items():
+            if (folder := Path(place)).is_absolute():
+                key = f"context-{context_id(folder)}"
+                flags.append(f"--opt=context:{context_name(name)}=local:{key}")
+                flags.append(self._local(key, folder, {"."}, DockerIgnore.load(folder)))
+            else:
+                flags.append(f"--opt=context:{context_name(name)}={place}")
+        secrets = replace(request.secrets, values={**request.secrets.values, **self._adaptation.secrets})
+        return flags + secrets.options(work)
+
+    def _local(self, key: str, folder: Path, sources: set[str], ignore: DockerIgnore) -> str:
+        """Return the flag that offers a folder under the name ``key``.
+
+        An untrusted project's folder is copied, as a container could swap a file for a link while the client reads.
+        """
+        if not self._request.roots:
+            return f"--local={key}={folder}"
+        copy = self._request.work / key
+        if not copy.exists():
+            copy_sources(folder, sources, copy, ignore)
+        return f"--local={key}={copy}"
+
+
+def _options(dockerfile: Dockerfile, cache: BuildCache, *, is_on_host: bool) -> list[str]:
+    """Return the flags for the target and the build arguments, and those that stand for ``builder_options``."""
+    options = {f"build-arg:{name}": value for name, value in dockerfile.build_args.items()}
+    options |= {"target": dockerfile.target.lower(), "image-resolve-mode": "local"}
+    network = "host" if is_on_host else ""
+    hosts = []
+    for flag, _, value in (option.partition("=") for option in cache.builder_options):
+        if flag == "--network":
+            network = value
+        elif flag == "--add-host":
+            hosts.append(value.replace(":", "=", 1))
+        elif flag == "--label":
+            name, _, text = value.partition("=")
+            options[f"label:{name}"] = text
+        else:
+            options[flag.removeprefix("--")] = value
+    if network:
+        options["force-network-mode"] = network
+    if hosts:
+        options["add-hosts"] = ",".join(hosts)
+    if not cache.reuses_steps:
+        options["no-cache"] = ""
+    return ["--allow=network.host", *(f"--opt={name}={value}" for name, value in options.items())]
