@@ -32,8 +32,9 @@ class ServiceOptions(DevOptions):
         model = replace(definition.model, inactive_services={})  # Compose does not mention them
         whole = translate_model(model, definition.boundary, is_local=is_local, is_exact=True)
         part = _part(whole, set(map(resource_name, definition.services if self.reserves_all else self.services)))
-        others = tuple(f": service {key}: " for key in definition.services if key not in self.services)
-        part.warnings = [text for text in whole.warnings if not any(other in text for other in others)]
+        others = definition.services.keys() - set(self.services)
+        # As in Compose, what the loader says of the files is shown whichever services are chosen.
+        part.warnings = [one for one in whole.warnings if one.service not in others or one in model.warnings]
         return Contents(part.sources, [], part, definition.files[0])
 
     @property

@@ -1,14 +1,43 @@
-"""The exception type of ``sextant dev``."""
+"""The errors and warnings about a project."""
 
 import contextlib
 import enum
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import Self
 
 from sextant.foundation.errors import SextantError, one_sentence
 
 
 class DevError(SextantError):
     """The project cannot be read, deployed or started. The text may have several lines, and is shown as it is."""
+
+
+class ComposeWarning(str):  # noqa: SLOT000 - a subclass of str cannot have slots
+    """The text of a warning about a Compose project, with fields for the code that chooses which warnings to show.
+
+    It is a string because released programs read the warnings of a translation as strings.
+    """
+
+    service: str
+    """The key of the service whose settings it is about, or "" if it is about the project."""
+    keys: tuple[str, ...]
+    """The dotted paths of those settings, such as ``build.ssh``."""
+    variable: str
+    """The variable that is not set, if that is what it says."""
+
+    def __new__(cls, text: str, service: str = "", keys: Sequence[str] = (), variable: str = "") -> Self:
+        warning = super().__new__(cls, text)
+        warning.service = service
+        warning.keys = tuple(keys)
+        warning.variable = variable
+        return warning
+
+    def with_text(self, text: str) -> "ComposeWarning":
+        return ComposeWarning(text, self.service, self.keys, self.variable)
+
+    def is_about(self, key: str) -> bool:
+        """Whether it is about a key such as ``build``, or one below that."""
+        return any(own == key or own.startswith(f"{key}.") for own in self.keys)
 
 
 @contextlib.contextmanager

@@ -13,7 +13,7 @@ from sextant._compose.configs.process import plan_process
 from sextant._compose.configs.security import plan_security
 from sextant._compose.definition import Definition
 from sextant._project.containers.mount_rules import refuse_missing
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.workloads.isolation import network_labels, shared_keys
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import PROJECT_LABEL, resource_name
@@ -46,16 +46,18 @@ def plan_project(
         used |= dict.fromkeys(definition.model.document.get("networks", ()))
         volumes |= plan_unused_volumes(Draft(ServicePlan("", definition, place), withheld, draft_of), volumes)
     networks = {key: plan_network(definition, place, key) for key in used}
-    lines = [f"service {key} is left out, as it has a provider" for key in keys if key not in plans]
-    for kind, parts in (("service", plans), ("network", networks), ("volume", volumes)):
-        lines += [f"{kind} {key}: {one.reason}" for key in parts for one in parts[key].dropped]
+    own = [ComposeWarning(f"service {key} is left out, as it has a provider") for key in keys if key not in plans]
+    for key, plan in plans.items():
+        own += [ComposeWarning(f"service {key}: {one.reason}", key, [one.key]) for one in plan.dropped]
+    for kind, parts in (("network", networks), ("volume", volumes)):
+        own += [ComposeWarning(f"{kind} {key}: {one.reason}") for key in parts for one in parts[key].dropped]
     for plan in plans.values():
         for key in plan.networks:
             plan.dropped += [one._replace(key=f"networks.{key}.{one.key}") for one in networks[key].dropped]
         for key in plan.volumes:
             plan.dropped += [one._replace(key=f"volumes.{key}.{one.key}") for one in volumes[key].dropped]
-    warnings = [*definition.model.warnings, *(f"{definition.files[0].name}: {line}" for line in dict.fromkeys(lines))]
-    return ProjectPlan(definition, place, plans, networks, volumes, warnings)
+    named = [warning.with_text(f"{definition.files[0].name}: {warning}") for warning in dict.fromkeys(own)]
+    return ProjectPlan(definition, place, plans, networks, volumes, [*definition.model.warnings, *named])
 
 
 def _plan_service(draft: Draft) -> None:

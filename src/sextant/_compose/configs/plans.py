@@ -14,7 +14,7 @@ from sextant._compose import labels
 from sextant._compose.definition import Definition
 from sextant._compose.output import VERSION
 from sextant._project.containers.model import replica_count
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant.api._project_names import HOME_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, resource_name
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
@@ -253,4 +253,4 @@ class ProjectPlan(NamedTuple):
     services: dict[str, ServicePlan]
     networks: dict[str, NetworkPlan]
     volumes: dict[str, VolumePlan]
-    warnings: list[str]
+    warnings: list[ComposeWarning]

@@ -8,6 +8,7 @@ from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Place
 from sextant._compose.definition import Definition
 from sextant._compose.engine.project import Project
+from sextant._project.errors import ComposeWarning
 from sextant._project.sources.watch_rules import WatchAction, WatchRule
 from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot, take_whole_snapshot
 from sextant._project.workloads.builds import take_watch_rules
@@ -25,7 +26,7 @@ class WatchedService:
         builder = definition.services.get(definition.builder_of(key), {})
         self.key = key
         self.is_built = bool(builder)
-        self.warnings: list[str] = []
+        self.warnings: list[ComposeWarning] = []
         self.rules: list[tuple[WatchRule, JSONObject]] = []
         for entry in _entries(service) or _entries(builder):
             unread = copy.deepcopy(entry)
@@ -33,7 +34,7 @@ class WatchedService:
                 unread.get("exec", {}).pop(honoured, None)
             reader = Service(key, key, {"develop": {"watch": [unread]}}, self.warnings)
             if entry["action"] == WatchAction.REBUILD and not builder:
-                reader.warn("ignoring the action rebuild, which needs a 'build'")
+                reader.warn("ignoring the action rebuild, which needs a 'build'", "develop.watch")
             else:
                 self.rules += [(rule, entry) for rule in take_watch_rules(reader, definition.boundary)]
         self._mounted = [Path(one["source"]).resolve() for one in service.get("volumes", ()) if one["type"] == "bind"]

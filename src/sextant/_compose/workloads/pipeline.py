@@ -77,7 +77,8 @@ class ServicePipeline(Pipeline):
 
     async def build(self) -> None:
         release = Release(await read_project(self.options, self.target.namespace), {}, {})
-        self._warn_once(text for text in release.project.warnings if "build" in text or "variable" in text)
+        warnings = release.project.contents.compose.warnings
+        self._warn_once(warning for warning in warnings if warning.is_about("build") or warning.variable)
         await self._builder.build(release, None, ())
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:

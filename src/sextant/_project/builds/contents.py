@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant._project.compose_file.loading import MAX_FILE_BYTES, Model, find_compose_files, load_model
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests.local_files import snapshot_local_files
 from sextant._project.manifests.rendering import find_manifests, find_missing_input, is_only_downloads
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
@@ -131,7 +131,8 @@ def find_contents(
     elif places and not files:
         compose, builds, alternative = _builds_only(root, models)
         compose.notes = notes
-        compose.warnings[:0] = filter(None, ["" if chosen else alternative])
+        if alternative and not chosen:
+            compose.warnings.insert(0, ComposeWarning(alternative))
         alternative = "" if chosen else f"the manifests are from {', '.join(_folders_of(places, root))}"
         return Contents(candidates, places, compose, None, builds, local_files, alternative, choice)
     found_in = None if files else root
@@ -148,7 +149,8 @@ def find_contents(
     if guesses:
         model, notes = add_implied_builds(model, root, candidates, boundary)
     compose = translate_model(model, boundary, is_local=is_local, is_exact=is_exact)
-    compose.warnings[:0] = filter(None, [choice.reason])
+    if choice.reason:
+        compose.warnings.insert(0, ComposeWarning(choice.reason))
     origin = _documented_choice(documented, has_sources=bool(candidates)) if documented else ""
     compose.notes = [*filter(None, [origin]), *notes]
     local_files = {} if compose.sources else local_files
@@ -236,7 +238,8 @@ def _builds_only(root: Path, models: _Models) -> tuple[Translation, list[Compose
             return Translation(), [], ""
         model = models.load(files, root)
     except DevError as error:
-        return Translation(env_files=files, warnings=[f"no build is taken from the Compose file: {error}"]), [], ""
+        warning = ComposeWarning(f"no build is taken from the Compose file: {error}")
+        return Translation(env_files=files, warnings=[warning]), [], ""
     builds, warnings = read_builds(model, models.boundary)
     flags = " ".join(f"-f {os.path.relpath(file)}" for file in files)
     role = "supplies only builds" if builds else "is not deployed"

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from sextant._project.compose_file.shapes import Location
+from sextant._project.compose_file.shapes import Location, VariablesError
 from sextant._project.compose_file.variables import interpolate
 from sextant._project.errors import DevError
 from sextant.foundation import yamlio
@@ -63,7 +63,7 @@ def interpolate_document(parsed: JSONObject, variables: Mapping[str, str], unset
         try:
             text = interpolate(value, variables, unset)
         except DevError as error:
-            raise at.error(str(error)) from error
+            raise at.error(str(error), VariablesError) from error
         at.count(max(len(value), len(text)) // _CHARACTERS_PER_VALUE)
         return text
 

@@ -10,9 +10,9 @@ from sextant._project.compose_file import references
 from sextant._project.compose_file.documents import Document, interpolate_document, parse_documents, without
 from sextant._project.compose_file.host_paths import HostPaths
 from sextant._project.compose_file.schema import PROJECT, SERVICE
-from sextant._project.compose_file.shapes import USUAL_READING, ComposeError, Location, Reading, Tally
+from sextant._project.compose_file.shapes import USUAL_READING, ComposeError, Location, Reading, Tally, VariablesError
 from sextant._project.compose_file.variables import read_env_file, read_raw_env_file
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.env_samples import uncopied_sample
 from sextant.foundation._encodings import as_utf8
@@ -35,7 +35,7 @@ class Model:
 
     document: JSONObject
     files: list[Path] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[ComposeWarning] = field(default_factory=list)
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_services: Mapping[str, list[str]] = field(default_factory=dict)
     missing_files: Mapping[str, str] = field(default_factory=dict)
@@ -103,7 +103,7 @@ def load_model(
     except ComposeError as error:
         names = ", ".join(sorted(loader.unset))
         unset = f"variables that are not set count as empty: {names}" if names else ""
-        sample = uncopied_sample(folder) if unset or re.search(r"\.env\b|variable", str(error)) else ""
+        sample = uncopied_sample(folder) if unset or isinstance(error, VariablesError) else ""
         raise ComposeError("\n".join(filter(None, [str(error), unset, sample]))) from error
 
 
@@ -169,11 +169,18 @@ class _Loader:
             resources = references.declared_resources(project, resources)
         document = {"name": name, "services": services, **resources}
         document |= {key: project[key] for key in sorted(project) if key.startswith("x-")}
-        unset = [f"{at}: the variable {variable} is not set and counts as empty" for variable in sorted(self.unset)]
-        warnings = [warning.removeprefix(f"{directory}/") for warning in dict.fromkeys(self._tally.warnings + unset)]
+        warnings = self._warnings(at, directory)
         variables = self._mounted_variables | variables
         ai_models = references.used_ai_models(project)
         return Model(document, list(self._files), warnings, variables, inactive, missing_files, ai_models)
+
+    def _warnings(self, at: Location, directory: Path) -> list[ComposeWarning]:
+        """Return each warning once, with the name of its file relative to ``directory``."""
+        warnings = list(self._tally.warnings)
+        for name in sorted(self.unset):
+            text = f"{at}: the variable {name} is not set and counts as empty"
+            warnings.append(ComposeWarning(text, variable=name))
+        return [warning.with_text(warning.removeprefix(f"{directory}/")) for warning in dict.fromkeys(warnings)]
 
     def variables(self, env_files: Sequence[Path], environment: Mapping[str, str]) -> dict[str, str]:
         """Return ``environment`` over the variables of those ``env_files`` that exist."""
@@ -203,7 +210,8 @@ class _Loader:
     def _require(self, file: Path, role: str, at: Location | None) -> None:
         if not self._is_readable(self._boundary.check(file, role), role):
             problem = f"{role} {file} {'is not a file' if os.path.lexists(file) else 'does not exist'}"
-            raise at.error(problem) if at else ComposeError(problem)
+            kind = VariablesError if re.search(r"\.env\b", file.name) else ComposeError
+            raise at.error(problem, kind) if at else kind(problem)
 
     def _parse(self, file: Path, named_at: Location | None = None) -> list[JSONObject]:
         if file not in self._parsed:
@@ -375,10 +383,10 @@ def _check_chain(chain: Sequence[str], at: Location) -> None:
 
 def _is_version_1(content: JSONObject) -> bool:
     """Whether a document has its services at the top level."""
-    others = (value for key, value in content.items() if key not in PROJECT.fields and not key.startswith("x-"))
-    return "services" not in content and any(
-        isinstance(value, dict) and {"image", "build"} & {*value} for value in others
-    )
+    if "services" in content:
+        return False
+    unknown = (value for key, value in content.items() if key not in PROJECT.fields and not key.startswith("x-"))
+    return any(isinstance(value, dict) and ("image" in value or "build" in value) for value in unknown)
 
 
 def _normalized_name(name: str) -> str:

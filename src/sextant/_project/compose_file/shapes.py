@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant.foundation.jsonio import JSONObject
 
 MAX_VALUES = 1_000_000
@@ -19,6 +19,10 @@ _FORMER_NAMES = {"x-develop": "develop", "x-initialSync": "initial_sync"}
 
 class ComposeError(DevError):
     """A Compose file is invalid. The text names the file and the attribute."""
+
+
+class VariablesError(ComposeError):
+    """A variable cannot be filled in, or a ``.env`` file is missing."""
 
 
 class Reading(NamedTuple):
@@ -38,7 +42,7 @@ USUAL_READING = Reading()
 class Tally:
     """The warnings about all files of a project, and the number of values that have been processed."""
 
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[ComposeWarning] = field(default_factory=list)
     values: int = 0
     allows_unknown_keys: bool = False
     reading: Reading = USUAL_READING
@@ -65,11 +69,15 @@ class Location:
         if self.tally.values > MAX_VALUES:
             raise self.error(f"the project expands to more than {MAX_VALUES:,} values")
 
-    def error(self, problem: str) -> ComposeError:
-        return ComposeError(f"{self}: {problem}")
+    def error(self, problem: str, kind: type[ComposeError] = ComposeError) -> ComposeError:
+        return kind(f"{self}: {problem}")
 
     def warn(self, problem: str) -> None:
-        self.tally.warnings.append(f"{self}: {problem}")
+        names = [key for key in self.keys if isinstance(key, str)]
+        is_in_service = len(names) > 1 and names[0] == "services"
+        service = names[1] if is_in_service else ""
+        keys = [".".join(names[2:])] if is_in_service and names[2:] else []
+        self.tally.warnings.append(ComposeWarning(f"{self}: {problem}", service, keys))
 
     def has_variable(self, value: Any) -> bool:
         """Whether a value stays as it is written, as it has a variable that was not filled in."""

@@ -25,13 +25,13 @@ def take_secrets(service: Service, model: Model, boundary: Boundary) -> BuildSec
         try:
             values[name] = _read(key, model, boundary)
         except DevError as error:
-            service.warn(f"ignoring the build secret {key}: {error}")
+            service.warn(f"ignoring the build secret {key}: {error}", "build.secrets")
         service.warn_of_unread(entry, "build.secrets.")
     for entry in service.take("build.ssh", ()):
         try:
             ssh |= parse_ssh([entry])
         except DevError as error:
-            service.warn(f"ignoring build.ssh: {error}")
+            service.warn(f"ignoring build.ssh: {error}", "build.ssh")
     return BuildSecrets(values, ssh)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from sextant._docker.model.hosts import HOST_GATEWAY
 from sextant._project.compose_file.loading import Model
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sources.languages.folder import Folder
 from sextant._project.sources.languages.java import with_archive_stage
@@ -21,7 +21,11 @@ from sextant.images.building.dockerfile import UNAVAILABLE, find_dockerfile
 
 
 def build_source(
-    name: str, service: JSONObject, boundary: Boundary, warnings: list[str] | None = None, model: Model | None = None
+    name: str,
+    service: JSONObject,
+    boundary: Boundary,
+    warnings: list[ComposeWarning] | None = None,
+    model: Model | None = None,
 ) -> Source:
     """Return the source folder of a model's ``service`` that has a ``build``, without its bind mounts.
 
@@ -45,7 +49,9 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
             raise DevError(f"service {service.key}: {context} has no {name or 'Dockerfile'}")
         folder = Folder(context)
         if inline := with_archive_stage(folder, folder.text(os.path.relpath(dockerfile, context))):
-            service.warn(f"the Java archive that {dockerfile.name} copies is missing, so an added stage builds it")
+            service.warn(
+                f"the Java archive that {dockerfile.name} copies is missing, so an added stage builds it", "build"
+            )
     target, arguments = service.take("build.target", ""), service.take("build.args", {})
     watch = tuple(take_watch_rules(service, boundary))
     secrets = take_secrets(service, model, boundary) if model else NO_SECRETS
@@ -128,7 +134,7 @@ def take_watch_rules(service: Service, boundary: Boundary) -> Iterator[WatchRule
     for rule in service.take("develop.watch", ()):
         path = Path(rule.pop("path"))
         if not boundary.contains(path):
-            service.warn(f"not watching {path}, which is outside the project: --allow-path allows it")
+            service.warn(f"not watching {path}, which is outside the project: --allow-path allows it", "develop.watch")
             continue
         ignore, include, command = (tuple(take(rule, key) or ()) for key in ("ignore", "include", "exec.command"))
         yield WatchRule(

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from sextant._project.compose_file.loading import Model
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sources.project import BuildKind, Source
@@ -21,10 +21,10 @@ class ComposeBuild:
     has_bind_mounts: bool
 
 
-def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], list[str]]:
+def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], list[ComposeWarning]]:
     """Return the builds of a project's services, and the warnings, which name unusable builds and ignored keys."""
     builds: list[ComposeBuild] = []
-    warnings: list[str] = []
+    warnings: list[ComposeWarning] = []
     for name, service in model.document["services"].items():
         if "build" in service:
             image = workloads.image_name({"image": service.get("image") or f"{model.document['name']}-{name}"})
@@ -33,7 +33,8 @@ def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], l
                 source = build_source(name, service, boundary, warnings, model)
                 builds.append(ComposeBuild(source, image, has_bind_mounts))
             except DevError as error:
-                warnings.append(f"the image {service.get('image', name)} has no build in the Compose file: {error}")
+                text = f"the image {service.get('image', name)} has no build in the Compose file: {error}"
+                warnings.append(ComposeWarning(text, name, ["build"]))
     return builds, [*(model.warnings if builds else ()), *warnings]
 
 

@@ -29,7 +29,7 @@ def is_wanted(services: Iterable[Service], boundary: Boundary) -> bool:
 
 def mount(service: Service, target: str) -> None:
     list_in_annotation(service.template, DOCKER_SOCKET, target)
-    service.warn(VIEW_NOTE.format(target=target, socket="DATA_DIR/run/docker.sock"))
+    service.warn(VIEW_NOTE.format(target=target, socket="DATA_DIR/run/docker.sock"), "volumes")
 
 
 def take_description(service: Service, document: JSONMapping, ports: Ports) -> dict[str, str]:

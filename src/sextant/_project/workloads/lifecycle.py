@@ -77,7 +77,10 @@ def _ask_for_policy(service: Service, policy: JSONObject) -> None:
     annotation = restarts.restart_annotation(policy)
     if not annotation:
         if policy["MaximumRetryCount"]:
-            service.warn("ignoring max_attempts, which limits only the condition on-failure")
+            service.warn(
+                "ignoring max_attempts, which limits only the condition on-failure",
+                "deploy.restart_policy.max_attempts",
+            )
         return
     if policy["Name"] or service.is_exact:
         service.annotate(docker_annotations.RESTART, annotation)
@@ -87,10 +90,11 @@ def _ask_for_policy(service: Service, policy: JSONObject) -> None:
 
 
 def _warn_of_policy(service: Service, policy: JSONObject) -> None:
+    keys = service.model.keys_of("HostConfig.RestartPolicy")
     if policy["Name"] == "no" or policy["MaximumRetryCount"]:
-        service.warn("restart is approximated: a container that fails is started again, without a limit")
+        service.warn("restart is approximated: a container that fails is started again, without a limit", *keys)
     if policy["Name"] in ("no", "on-failure"):
-        service.warn(RESTARTS_AFTER_SUCCESS)
+        service.warn(RESTARTS_AFTER_SUCCESS, *keys)
 
 
 def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:
@@ -105,7 +109,7 @@ def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_
             if dependency.get("restart") and is_local:
                 restarting.append(services[key].name)
             elif dependency.get("restart"):
-                service.warn(f"it is not restarted when {key} is updated (depends_on.restart)")
+                service.warn(f"it is not restarted when {key} is updated (depends_on.restart)", "depends_on.restart")
     lists = {OPTIONAL_ANNOTATION: optional, RESTARTS_WITH_ANNOTATION: restarting}
     details = {key: ",".join(names) for key, names in lists.items() if names}
     return {DEPENDS_ON_ANNOTATION: ",".join(conditions)} | details

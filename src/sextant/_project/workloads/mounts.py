@@ -16,7 +16,7 @@ from sextant._project.compose_file.syntax import byte_size
 from sextant._project.containers import mount_rules as rules
 from sextant._project.containers.model import FILE_FIELDS, Fields, file_target, translate_service
 from sextant._project.containers.mount_rules import MAX_FILE_BYTES
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.workloads import docker_view, volumes
 from sextant._project.workloads.service import Part, Service, fill_from_image, list_in_annotation, unread_keys
@@ -56,7 +56,7 @@ class Mounter:
     not be started; that list stays empty for other clusters than the local one.
     """
 
-    def __init__(self, model: Model, boundary: Boundary, warnings: list[str], *, is_local: bool) -> None:
+    def __init__(self, model: Model, boundary: Boundary, warnings: list[ComposeWarning], *, is_local: bool) -> None:
         self._model, self._boundary, self._warnings, self._is_local = model, boundary, warnings, is_local
         self._owners: dict[tuple[str, str], object] = {}
         self.objects: list[JSONObject] = []
@@ -110,7 +110,7 @@ class Mounter:
                 self._file(service, kind, Part(file))
 
     def _leave_out(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
-        service.warn(f"ignoring {problem}")
+        service.warn(f"ignoring {problem}", "volumes")
         if not read_only:
             self._note_missing(service, target, problem)
 
@@ -169,15 +169,15 @@ class Mounter:
         if is_filled and self._is_local:
             fill_from_image(service.template, volume)
         elif is_filled:
-            self._warnings.append("only the local cluster fills a new volume with the image's files")
+            self._warnings.append(ComposeWarning("only the local cluster fills a new volume with the image's files"))
 
     def _warn_of_definition(self, subject: str, definition: JSONObject) -> None:
         if definition.pop("external", False):
-            self._warnings.append(f"{subject}: external: unless its claim exists, it starts empty")
+            self._warnings.append(ComposeWarning(f"{subject}: external: unless its claim exists, it starts empty"))
         if definition.get("driver") == "local":
             del definition["driver"]
         if keys := list(unread_keys(definition)):
-            self._warnings.append(f"{subject}: ignoring {', '.join(keys)}")
+            self._warnings.append(ComposeWarning(f"{subject}: ignoring {', '.join(keys)}"))
 
     def _add(self, obj: JSONObject, owner: object) -> bool:
         """Add an object unless it is there, and return whether it is new. ``owner`` is what it stands for."""
@@ -211,9 +211,11 @@ class Mounter:
             name = f"{self._model.document['name']}-file-{os.path.relpath(source, self._boundary.root)}"
             name = f"{volumes.object_name(name)}-{volumes.digest(name)}"
             self._mount_content(service, _secret(name, self._read(source)), source, target, rules.mode_of(source))
-            service.warn(f"{target} is a read-only copy of {source}, as bind mounts need the local cluster")
+            service.warn(f"{target} is a read-only copy of {source}, as bind mounts need the local cluster", "volumes")
         else:
-            service.warn(f"ignoring the bind mount of {source} at {target}, as bind mounts need the local cluster")
+            service.warn(
+                f"ignoring the bind mount of {source} at {target}, as bind mounts need the local cluster", "volumes"
+            )
 
     def _share(self, service: Service, source: Path, target: str, *, read_only: bool) -> None:
         """Mount a path as a subPath of the outermost folder that is allowed, which no container can swap for a link."""
@@ -232,16 +234,16 @@ class Mounter:
         git_target = posixpath.join(target, ".git")
         if warning := rules.git_warning(source, target, self._boundary):
             volumes.add_mount(service.template, volume, target, sub_path=sub_path, read_only=True)
-            service.warn(warning)
+            service.warn(warning, "volumes")
         elif rules.has_protected_git(source, self._boundary) and not _is_mounted(service, git_target):
             inner = posixpath.join(sub_path, ".git")
             volumes.add_mount(service.template, volume, git_target, sub_path=inner, read_only=True)
 
-    def _is_allowed(self, service: Service, path: Path, subject: str) -> bool:
+    def _is_allowed(self, service: Service, kind: str, path: Path, subject: str) -> bool:
         try:
             self._boundary.check(path, "the path")
         except OutsideProjectError as error:
-            service.warn(f"ignoring {subject}: {error}")
+            service.warn(f"ignoring {subject}: {error}", kind)
             return False
         return True
 
@@ -253,11 +255,11 @@ class Mounter:
         target = file_target(kind, file.model)
         mode, full_name = rules.READABLE, definition.pop("name")
         if definition.get("external"):
-            service.warn(f"ignoring {subject}, which is external")
+            service.warn(f"ignoring {subject}, which is external", kind)
             return
         if "file" in definition:
             path = Path(definition.pop("file"))
-            if not self._is_allowed(service, path, subject):
+            if not self._is_allowed(service, kind, path, subject):
                 return
             if path.is_dir():
                 self._bind(service, path, target, read_only=True)
@@ -293,7 +295,9 @@ class Mounter:
             return True
         file.take_field("Mode")
         keys = [f"{kind}.{key}" for field in ("UID", "GID", "Mode") for key in file.model.keys_of(field)]
-        service.warn(f"ignoring {', '.join(keys)}: root owns {target}, and every user of the container can read it")
+        service.warn(
+            f"ignoring {', '.join(keys)}: root owns {target}, and every user of the container can read it", *keys
+        )
         return False
 
     def _read(self, path: Path) -> bytes:
@@ -350,7 +354,7 @@ def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
         raise DevError(f"service {service.key}: tmpfs {target}:{text}: {error}") from error
     _tmpfs(service, posixpath.normpath(target), size, read_only="ro" in options)
     if others := sorted(options.keys() - {"ro", "rw", "exec"}):
-        service.warn(f"ignoring the options {', '.join(others)} of the tmpfs {target}")
+        service.warn(f"ignoring the options {', '.join(others)} of the tmpfs {target}", "tmpfs")
 
 
 def _tmpfs(service: Service, target: str, size: int, *, read_only: bool) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from sextant._docker.model import hosts
 from sextant._docker.model import ports as port_rules
 from sextant._project.containers.model import ENDPOINTS
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
 from sextant._project.workloads.service import Part, Service
 from sextant.api import docker_annotations
@@ -18,6 +18,8 @@ MAX_PORTS = port_rules.MAX_PORTS
 Ports = port_rules.Ports
 _ALIAS = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _SERVICE_NAME = re.compile(rf"(?=[a-z]){hosts.DNS_LABEL}")
+_NAMING_KEYS = ("container_name", "hostname", "links", "networks")
+"""The keys that give a service further host names."""
 _PLACEHOLDER_PORT = {"name": "unused", "port": 9, "protocol": "UDP"}  # a Service with a cluster IP needs a port
 
 
@@ -25,7 +27,7 @@ def take_ports(service: Service) -> Ports:
     bindings = [_binding(service, Part(port)) for port in service.take_field("HostConfig.PortBindings", ())]
     ports, warnings = port_rules.service_ports(bindings, service.take_field("Config.ExposedPorts", ()))
     for text in warnings:
-        service.warn(text)
+        service.warn(text, "ports", "expose")
     return ports
 
 
@@ -62,12 +64,13 @@ def take_aliases(services: Mapping[str, Service], *, is_local: bool = False) -> 
     for service in services.values():
         for name, target in _take_names(service, services, is_local=is_local):
             if not _ALIAS.fullmatch(name):
-                service.warn(f"ignoring the host name {name!r}, which is not valid")
+                service.warn(f"ignoring the host name {name!r}, which is not valid", *_NAMING_KEYS)
             elif (owner := owners.setdefault(name.lower(), target)) != target:
-                service.warn(f"ignoring the host name {name} for {target}, as it leads to {owner}")
+                service.warn(f"ignoring the host name {name} for {target}, as it leads to {owner}", *_NAMING_KEYS)
     is_exact = any(service.is_exact for service in services.values())
     if _are_apart(services) and not is_exact:
-        next(iter(services.values())).warnings.append("networks do not separate services: each reaches all the others")
+        warning = ComposeWarning("networks do not separate services: each reaches all the others")
+        next(iter(services.values())).warnings.append(warning)  # all services share one list
     return {
         key: [name for name, owner in owners.items() if owner == key and name != service.name]
         for key, service in services.items()
@@ -128,7 +131,7 @@ def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, 
         if _SERVICE_NAME.fullmatch(alias):
             yield named(alias)
         else:
-            service.warn(f"only the local cluster resolves the host name {alias}: use {service.name}")
+            service.warn(f"only the local cluster resolves the host name {alias}: use {service.name}", *_NAMING_KEYS)
 
 
 def load_balancers(service: Service, ports: Ports) -> Iterator[JSONObject]:

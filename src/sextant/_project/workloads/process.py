@@ -56,4 +56,4 @@ def _take_pull_policy(service: Service) -> None:
         service.container["imagePullPolicy"] = _PULL_POLICIES.get(policy, "IfNotPresent")
         is_honoured = policy in _PULL_POLICIES
     if not is_honoured:
-        service.warn(f"ignoring pull_policy {policy}")
+        service.warn(f"ignoring pull_policy {policy}", "pull_policy")

@@ -13,6 +13,7 @@ from typing import Any
 from sextant._docker.model.pod import Omission
 from sextant._project.compose_file.schema import LOADER, NOBODY
 from sextant._project.containers.model import Fields, translate_service
+from sextant._project.errors import ComposeWarning
 from sextant._project.manifests import workloads
 from sextant.api import docker_annotations
 from sextant.foundation.jsonio import JSONObject
@@ -44,7 +45,7 @@ class Service:
     key: str
     name: str
     unread: JSONObject
-    warnings: list[str]
+    warnings: list[ComposeWarning]
     source: str = ""
     awaited: frozenset[str] = frozenset()
     template: JSONObject = field(default_factory=dict)
@@ -77,18 +78,21 @@ class Service:
         """Set an annotation of its pods."""
         workloads.section(self.template, "metadata", "annotations")[key] = value
 
-    def warn(self, text: str) -> None:
-        self.warnings.append(f"service {self.key}: {text}")
+    def warn(self, text: str, *keys: str) -> None:
+        """Add a warning about the service's ``keys``."""
+        self.warnings.append(ComposeWarning(f"service {self.key}: {text}", self.key, keys))
 
     def warn_of_omissions(self, omissions: Iterable[Omission]) -> None:
         """Name the settings that its pod cannot express, by their keys in the file."""
         for omission in omissions:
-            self.warn(_OMISSION_WARNINGS[omission.field].format(value=omission.value, reason=omission.reason))
+            text = _OMISSION_WARNINGS[omission.field].format(value=omission.value, reason=omission.reason)
+            name = omission.field.partition(".")[0]
+            self.warn(text, *self.model.keys_of(f"Config.{name}"), *self.model.keys_of(f"HostConfig.{name}"))
 
     def warn_of_unread(self, entry: JSONObject, prefix: str = "") -> None:
         """Name the keys that are left in ``entry``, the part of the service at ``prefix``."""
         if keys := [f"{prefix}{key}" for key in unread_keys(entry)]:
-            self.warn(f"ignoring {', '.join(keys)}")
+            self.warn(f"ignoring {', '.join(keys)}", *keys)
 
 
 class Part:

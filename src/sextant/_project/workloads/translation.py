@@ -15,7 +15,7 @@ from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
 from sextant._project.containers.model import ENDPOINTS
-from sextant._project.errors import DevError
+from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.project import FRONT_ENDS, Source, resource_name
@@ -76,7 +76,7 @@ class Translation:
     sources: list[Source] = field(default_factory=list)
     objects: list[JSONObject] = field(default_factory=list)
     env_files: list[Path] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[ComposeWarning] = field(default_factory=list)
     deferred: dict[str, ImageDependentSettings] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     """What is done although the files do not ask for it."""
@@ -123,7 +123,8 @@ def translate_model(
         result = translator.run()
     except DevError as error:
         raise DevError(f"{file}: {error}") from error
-    result.warnings = [*model.warnings, *(f"{file.name}: {text}" for text in dict.fromkeys(result.warnings))]
+    own = [warning.with_text(f"{file.name}: {warning}") for warning in dict.fromkeys(result.warnings)]
+    result.warnings = [*model.warnings, *own]
     return result
 
 
@@ -166,18 +167,18 @@ class _Translator:
             ignored = {name: value for name, value in definition.items() if name not in honoured and value != "bridge"}
             if keys := list(unread_keys(ignored)):
                 hint = ": the cluster chooses the addresses, so call services by name" if ignored.get("ipam") else ""
-                self._result.warnings.append(f"network {key}: ignoring {', '.join(keys)}{hint}")
+                self._result.warnings.append(ComposeWarning(f"network {key}: ignoring {', '.join(keys)}{hint}"))
 
     def _services(self) -> dict[str, Service]:
         """Return the services that run, by key. The one that a browser should open comes first."""
         entries, warnings = self._model.document["services"], self._result.warnings
         for key, profiles in self._model.inactive_services.items():
-            warnings.append(f"service {key} is left out: --profile {next(iter(profiles), '*')} adds it")
+            warnings.append(ComposeWarning(f"service {key} is left out: --profile {next(iter(profiles), '*')} adds it"))
         dependencies = [pair for entry in entries.values() for pair in entry.get("depends_on", {}).items()]
         services: dict[str, Service] = {}
         for key, entry in entries.items():
             if "provider" in entry:
-                warnings.append(f"service {key} is left out, as it has a provider")
+                warnings.append(ComposeWarning(f"service {key} is left out, as it has a provider"))
                 continue
             name = resource_name(key)
             if any(other.name == name for other in services.values()):
@@ -219,7 +220,9 @@ class _Translator:
                 gets_edits = bool(source.watch) or any(path.is_relative_to(folder) for folder, _ in own)
                 holds_data = bool(_DATA_PATH.search(target)) or target == _INIT_SCRIPTS
                 if not (gets_edits or holds_data):
-                    services[key].warn(f"edits in {path} do not reach {source.name}, unless this mount is read-only")
+                    services[key].warn(
+                        f"edits in {path} do not reach {source.name}, unless this mount is read-only", "volumes"
+                    )
         return replace(source, bind_mounts=(*own, *((path, "") for path in sorted(others))))
 
     def _describe_container(self, service: Service, image: str, replicas: int) -> tuple[network.Ports, list[str]]:
@@ -227,7 +230,7 @@ class _Translator:
         ports = network.take_ports(service)
         keeps_running = replicas > 0 and not lifecycle.is_one_off(service)
         if ports.listed and not keeps_running:
-            service.warn("ignoring ports and expose, as it does not keep running")
+            service.warn("ignoring ports and expose, as it does not keep running", "ports", "expose")
             ports = network.Ports({}, ())
         service.template = workloads.generate_workload(service.name, _probed_port(service, ports))[0]["spec"][
             "template"
@@ -237,7 +240,7 @@ class _Translator:
         gateway_names = network.take_host_settings(service, is_single=replicas == 1)
         has_ports = bool(service.container.get("ports") or ports.published_udp)
         if service.pod.get("hostNetwork") and has_ports:
-            service.warn("ignoring ports and expose, as it listens on the machine's own network")
+            service.warn("ignoring ports and expose, as it listens on the machine's own network", "ports", "expose")
             ports = network.Ports({}, ())
             service.container.pop("ports", None)
             service.container.pop("readinessProbe", None)

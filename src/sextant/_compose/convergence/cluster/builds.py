@@ -33,8 +33,8 @@ async def build_images(session: Session, services: Sequence[str], *, is_forced: 
 
             reservation.enter_context(running(options, cache))
         release = Release(await read_project(options, target.namespace), {}, {})
-        for warning in release.project.warnings:
-            if "build" in warning:
+        for warning in release.project.contents.compose.warnings:
+            if warning.is_about("build"):
                 session.output.warn(warning)
         policy = Building.ALWAYS if is_forced else Building.MISSING
         updates = UpdateRecorder(session.client, options, target.namespace)

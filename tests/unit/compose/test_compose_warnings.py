@@ -1,0 +1,67 @@
+"""Code chooses among warnings by their fields, whatever words the names in a project happen to contain."""
+
+import copy
+import pickle
+
+import pytest
+
+from sextant._compose.configs.planning import plan_project
+from sextant._compose.configs.plans import Place
+from sextant._compose.definition import Choice, load_definition
+from sextant._compose.options import ServiceOptions
+from sextant._project.errors import ComposeWarning, DevError
+
+
+@pytest.fixture
+def define(tmp_path):
+    def define(services):
+        (tmp_path / "Dockerfile").write_text("FROM scratch")
+        (tmp_path / "compose.yaml").write_text(f"services: {{{services}}}")
+        return load_definition(Choice(directory=str(tmp_path)))
+
+    return define
+
+
+def warnings_of(definition, *services):
+    options = ServiceOptions(directory=definition.directory, name="shop", define=lambda: definition, services=services)
+    return options.contents().compose.warnings
+
+
+def test_a_warning_names_its_service_and_keys(define):
+    definition = define(
+        "builder: {image: 'x${NOBODY}', command: a | b, stop_signal: variable, cpu_count: 1},"
+        "a: {build: {context: ., isolation: x}}"
+    )
+    warnings = warnings_of(definition, "builder", "a")
+    assert [(one.service, one.keys, one.variable) for one in warnings] == [
+        ("builder", ("command",), ""),
+        ("", (), "NOBODY"),
+        ("a", ("build.isolation",), ""),
+        ("builder", ("stop_signal",), ""),
+        ("builder", ("cpu_count",), ""),
+    ]
+    assert [one for one in warnings if one.is_about("build")] == ["compose.yaml: service a: ignoring build.isolation"]
+    plan = plan_project(definition, Place("shop", "dev-shop", definition.directory / "data"), ["builder"])
+    assert [(one.service, one.keys) for one in plan.warnings[2:]] == [(one.service, one.keys) for one in warnings[3:]]
+
+
+def test_only_the_chosen_services_are_warned_of_whatever_their_values_say(define):
+    definition = define("a: {image: x, stop_signal: ': service b: '}, b: {image: x, cpu_count: 1, command: a | b}")
+    assert [(one.service, one.keys) for one in warnings_of(definition, "a")] == [
+        ("b", ("command",)),
+        ("a", ("stop_signal",)),
+    ]
+
+
+@pytest.mark.parametrize(("keys", "suggests_sample"), [("image: '${NOBODY?}'", True), ("image: x, variable: 1", False)])
+def test_only_an_error_of_variables_suggests_the_sample(define, tmp_path, keys, suggests_sample):
+    (tmp_path / ".env.example").write_text("NOBODY=x")
+    with pytest.raises(DevError) as raised:
+        define(f"a: {{{keys}}}")
+    assert (".env.example" in str(raised.value)) == suggests_sample
+
+
+def test_a_copy_of_a_warning_keeps_its_fields():
+    warning = ComposeWarning("text", "a", ["build.ssh"])
+    for other in (copy.deepcopy(warning), pickle.loads(pickle.dumps(warning))):
+        assert (other, other.service, other.keys) == ("text", "a", ("build.ssh",))
