@@ -32,6 +32,7 @@ RENAMED_MEMBERS: dict[str, str] = {
     "sextant.controllers.job.planning:is_complete(ledger)": "counters",
     "sextant.controllers.job.planning:next_status(ledger)": "counters",
     "sextant.controllers.job.planning:wanted_active(ledger)": "counters",
+    "sextant.dev._pipeline.pipeline:Pipeline.pass_on_late_files": "sextant.dev.filesync._late_files:pass_on_late_files",
     "sextant.dev.delivery.stages:Choices(rehearsal)": "report_preflight",
     "sextant.dev.delivery.stages:Choices.rehearsal": "report_preflight",
     "sextant.mesh.generate.httproutes:ranked_routes(site)": "context",

@@ -5,10 +5,11 @@ from unittest.mock import Mock
 import pytest
 
 from sextant._project.builds.contents import ManifestChoice, find_contents
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
 from sextant._project.compose_file.loading import load_model
 from sextant._project.manifests import workloads
 from sextant._project.sources.project import BuildKind
-from sextant.dev._pipeline.pipeline import DevOptions, read_project
 from tests.support.compose_projects import write_project
 
 

@@ -13,13 +13,13 @@ from sextant._project.deploying.ports import Endpoint, Protocol
 from sextant._project.deploying.rollout import Rollout
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import generate_workload
+from sextant._project.pipeline.image_advice import missing_image_hints
 from sextant._project.sources.languages import generate_dockerfile
 from sextant._project.sources.project import BuildKind, Source
 from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.cluster.images import NodeImageStore, NoNodeError
 from sextant.cluster.layout import Layout
 from sextant.compat._dev_hints import hidden_modules_hints
-from sextant.dev._pipeline.failures import missing_image_hints
 from sextant.dev._pipeline.pipeline import Pipeline
 from sextant.images.building.steps import BuildError
 

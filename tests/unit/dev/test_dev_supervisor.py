@@ -27,7 +27,7 @@ class Sandbox:
         self.root, self.app = root, root / "my app.sh"
         (root / "run").mkdir()
         (root / "busybox").symlink_to(find_program("busybox"))
-        (root / "supervisor.sh").write_bytes((resources.files("sextant.dev.filesync") / "supervisor.sh").read_bytes())
+        (root / "supervisor.sh").write_bytes((resources.files("sextant._project.sync") / "supervisor.sh").read_bytes())
         self.supervisor = [root / "busybox", "sh", root / "supervisor.sh"]
         self.started = []
 

@@ -9,10 +9,11 @@ from sextant._project.deploying.applying import Deployer
 from sextant._project.deploying.ports import Endpoint
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
+from sextant._project.pipeline.image_advice import replaced_images
 from sextant._project.pipeline.placement import Placer
 from sextant._project.workloads import volumes
 from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
-from sextant.dev._pipeline.advice import migration_commands, replaced_images
+from sextant.dev._pipeline.advice import migration_commands
 from sextant.dev.debugging.runtimes import Runtime, add_debugger
 from sextant.dev.debugging.session import _inherited_variables
 from sextant.testing.cluster import Cluster, ClusterOptions

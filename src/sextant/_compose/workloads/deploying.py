@@ -27,6 +27,7 @@ from sextant._project.builds.release import Project, Release, read_project
 from sextant._project.builds.updates import UpdateRecorder
 from sextant._project.deploying.target import Target
 from sextant._project.errors import DevError
+from sextant._project.pipeline.base import ProjectPipeline
 from sextant._project.pipeline.release_builder import ReleaseBuilder
 from sextant._project.sources.project import BuildKind
 from sextant._project.trust.build_grants import parse_ssh
@@ -188,7 +189,7 @@ async def _build_contexts(
 class _ServiceWatch(WatchLoop):
     """``dev``'s loop, which neither prints logs nor says that anything is ready."""
 
-    def __init__(self, pipeline: Pipeline) -> None:
+    def __init__(self, pipeline: ProjectPipeline) -> None:
         super().__init__(pipeline, lambda _: None)
 
     async def _conclude(self, release: Release, *, is_first: bool) -> None:

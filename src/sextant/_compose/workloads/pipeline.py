@@ -16,6 +16,7 @@ from sextant._project.deploying.earlier_pods import keep_earlier_stop_times
 from sextant._project.deploying.target import Target
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
+from sextant._project.pipeline.base import HandOver, ProjectPipeline
 from sextant._project.pipeline.external_claims import require_external
 from sextant._project.sources.project import BuildKind
 from sextant._project.workloads.starting import Apply, start_in_order
@@ -29,7 +30,6 @@ from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.dev._pipeline.pipeline import HandOver, Pipeline
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 
@@ -53,7 +53,7 @@ class Convergence:
     """How long a service may wait for its dependencies."""
 
 
-class ServicePipeline(Pipeline):
+class ServicePipeline(ProjectPipeline):
     """Builds and starts some services of a Compose project, and leaves the others as they are."""
 
     def __init__(

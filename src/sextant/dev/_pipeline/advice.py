@@ -3,7 +3,6 @@
 from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 
-from sextant._diagnosis.known_images import known_image
 from sextant._project.builds.release import Project, Release
 from sextant._project.copy_back.names import listed
 from sextant._project.manifests import workloads
@@ -11,23 +10,6 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant._project.sources.python_project import PythonProject
 from sextant._project.sources.watching import CONFLICT_SUFFIX
 from sextant.cluster.invocation import to_type
-
-_PUBLISHERS = frozenset({"library", "bitnami", "bitnamilegacy", "chainguard", "confluentinc", "grafana", "prom"})
-
-
-def replaced_images(project: Project) -> Iterator[str]:
-    """Name the images of manifests that look like another maker's, and give way to a built one."""
-    written = project.manifest_names
-    for source in project.sources:
-        for obj, container in workloads.users_of(source.name, project.objects):
-            image = str(container.get("image", ""))
-            is_known = known_image(workloads.image_name(container)).names
-            is_published = is_known or _PUBLISHERS & set(image.split("/")[:-1])
-            if is_published and image != source.name and workloads.describe(obj) in written:
-                yield (
-                    f"{workloads.describe(obj)} runs the build of {source.name} in place of {image}: "
-                    f"the workload's annotation {workloads.PULLED_ANNOTATION} prevents that"
-                )
 
 
 def uncopied_sources(release: Release, *, is_salvaged: bool = False) -> Iterator[str]:

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import click
 
-from sextant._diagnosis.causes.images import unbuilt_image
 from sextant._diagnosis.collector import collect
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import Finding, ObjectRef
@@ -15,11 +14,9 @@ from sextant._diagnosis.services import selector_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.sockets import application_sockets
 from sextant._project.builds.release import Release
-from sextant._project.deploying.target import Target
 from sextant._project.errors import Cause, DevError
 from sextant._project.manifests.workloads import describe
 from sextant._project.sources.env_samples import uncopied_sample
-from sextant._project.sources.project import BuildKind
 from sextant.api._workloads.rollout import is_awaited
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
@@ -34,21 +31,6 @@ class FailedStartError(DevError):
     def __init__(self, message: str, release: Release) -> None:
         super().__init__(message)
         self.release = release
-
-
-def missing_image_hints(release: Release, target: Target) -> list[str]:
-    """Say how to build the Compose images that the node did not get, if no service builds some Dockerfile."""
-    contents = release.project.contents
-    built = {source.directory for source in contents.compose.sources}
-    unused = [one for one in contents.candidates if one.kind is BuildKind.DOCKERFILE and one.directory not in built]
-    if not unused or not target.is_local:
-        return []
-    folder = str(unused[0].directory)
-    missing = (image for image in contents.compose.pulled_images if image not in release.pulled_configs)
-    commands = {
-        image: to_type("image", "build", "--load", "-t", image, folder, layout=target.layout) for image in missing
-    }
-    return [f"{unbuilt_image(image, folder)}, or run: {command}" for image, command in commands.items()]
 
 
 async def explain_failed_start(

@@ -4,62 +4,40 @@ A failed deployment is rolled back if the project had a good version, and otherw
 """
 
 import asyncio
-import typing
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sextant._diagnosis.sockets import Sockets, application_sockets
-from sextant._project.builds.building import Artifact, input_snapshot
 from sextant._project.builds.instrumenting import Instrumenter
 from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project, reread_local_files, unused_options
-from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.copy_back.application_data import ApplicationData
-from sextant._project.copy_back.declarations import Declarations
-from sextant._project.copy_back.fetched import FetchedFiles, keep_for_fetching
+from sextant._project.builds.release import Release, reread_local_files, unused_options
 from sextant._project.copy_back.left_files import file_nodes
-from sextant._project.copy_back.salvaged import SalvagedFiles
 from sextant._project.copy_back.writers import Writer
-from sextant._project.deploying.applying import Applied, Deployer, is_pruned, revision_of
+from sextant._project.deploying.applying import Applied, is_pruned, revision_of
 from sextant._project.deploying.charts.generated import GeneratedValues
 from sextant._project.deploying.charts.hooks import Hooks
 from sextant._project.deploying.earlier_pods import keep_earlier_pods
 from sextant._project.deploying.listening import with_upstream
-from sextant._project.deploying.networks import join_networks, leave_other_networks
-from sextant._project.deploying.node_support import check_node_support
 from sextant._project.deploying.ports import (
     Endpoint,
-    LocalPorts,
     Protocol,
-    expose,
-    free_idle_ports,
     is_forwarded,
     reachable_ports,
-    read_ownership,
 )
-from sextant._project.deploying.pulls import LoginPulls
-from sextant._project.deploying.remote_claims import remote_claims
 from sextant._project.deploying.rollout import Rollout
 from sextant._project.deploying.target import Target
 from sextant._project.deploying.upstreams import explain_missing_upstream
-from sextant._project.errors import Cause, DevError, ending_with
+from sextant._project.errors import Cause, DevError
 from sextant._project.manifests import workloads
 from sextant._project.manifests.ordering import StartQueue
-from sextant._project.pipeline.assembly import assemble
-from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external, share_client_volumes
+from sextant._project.pipeline.base import HandOver, ProjectPipeline
+from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external
 from sextant._project.pipeline.localhost import may_listen_on_loopback
-from sextant._project.pipeline.release_builder import ReleaseBuilder
 from sextant._project.records import Record, delete_record, read_record, write_record
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sources.watching import Snapshot
-from sextant._project.trust.approval import Approver
-from sextant._project.trust.review import review
-from sextant._project.trust.writable_mounts import approve_workloads, restrict_workloads
-from sextant._project.workloads.completion import follow_claims, for_review
-from sextant._project.workloads.required_mounts import require_mounts
+from sextant._project.sources.project import BuildKind
 from sextant.addons.instrumentation.distributions import JAVA
-from sextant.api._projects import EXTERNAL_ANNOTATION, REVISION_ANNOTATION
+from sextant.api._projects import REVISION_ANNOTATION
 from sextant.api._workloads.rollout import condition, find_problem, has_missed_image
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import annotation
@@ -67,18 +45,13 @@ from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.client._projects import list_services
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
-from sextant.cluster.images import NodeImageStore
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.advice import ignored_data, migration_commands, replaced_images, uncopied_sources
+from sextant.dev._pipeline.advice import ignored_data, migration_commands, uncopied_sources
 from sextant.dev._pipeline.backing_services import wait_for_backing_services
-from sextant.dev._pipeline.failures import diagnosis_lines, explain_failed_start, missing_image_hints
+from sextant.dev._pipeline.failures import diagnosis_lines, explain_failed_start
 from sextant.dev.debugging.session import DebugSession
-from sextant.dev.filesync._late_files import sync_late_files
-from sextant.foundation._waiting import Patience
-from sextant.foundation.errors import SextantError, one_sentence
+from sextant.dev.filesync._late_files import pass_on_late_files
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
-from sextant.wire.http.messages import TransportError
 
 _POLL_SECONDS = 0.1
 _PORT_DISCOVERY_SECONDS = 10.0
@@ -126,14 +99,8 @@ def _seconds_to_watch(release: Release) -> float:
     return _UNPROBED_SECONDS if is_unprobed else 0.0
 
 
-class HandOver(typing.Protocol):
-    """Removes what ``compose`` runs of a project on the engine. ``place`` is the project's name and namespace."""
-
-    async def __call__(self, layout: Layout, place: tuple[str, str], *, keeps_files: bool) -> None: ...
-
-
-class Pipeline:
-    """Builds and deploys one project to one cluster."""
+class Pipeline(ProjectPipeline):
+    """Deploys a project as ``dev`` does: it succeeds once the project answers."""
 
     def __init__(
         self,
@@ -145,53 +112,14 @@ class Pipeline:
         *,
         hand_over: HandOver | None = None,
     ) -> None:
-        self._hand_over = hand_over
+        super().__init__(options, target, client, cache, hand_over=hand_over)
         self._debugging = debugging
-        self.options, self.target, self.client = options, target, client
-        self.progress = cache.progress
-        self.updates = UpdateRecorder(client, options, target.namespace)
-        copies_back = target.is_local and not options.trust.is_strict
-        self._builder = ReleaseBuilder(
-            options, target, cache, self.updates, adds_ignored_data=copies_back and not target.registry
-        )
         self._instrumenter = Instrumenter(target, client, cache, is_enabled=options.may_instrument)
-        self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
-        self._deployer = Deployer(client, options.name, target.namespace)
-        build_cache = target.layout.build_cache if copies_back else None
-        self.data = ApplicationData(
-            client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
-        )
-        layout = target.layout if target.is_local else None
-        self.salvaged = SalvagedFiles(client, options.name, target.namespace, layout, self.progress)
-        self._fetched = FetchedFiles(
-            client, options.name, target.namespace, layout, self.progress, options.trust.confirm
-        )
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
-        self._told: set[str] = set()
-        root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
-        self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
 
-    async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
-        """Build and deploy the project, and return the new release.
-
-        Images of the previous release ``last``, if any, are reused, except for the source folders named in ``stale``.
-
-        Raises:
-            FailedStartError: the first start has failed in part or whole.
-            DevError: the build has failed, or the deployment, which was then rolled back.
-
-        """
-        project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
-        if self.target.is_local:
-            await share_client_volumes(self.client, project, self.target.namespace, self._approver)
-        if not last:
-            await self.salvaged.request_existing()
-            await self.salvaged.collect()
-        try:
-            with ending_with(self.options.alternative(project.contents)):
-                return await self._run(Release(project, {}, {}), last, stale)
-        finally:
-            await self.data.resume()
+    async def _adapt(self, release: Release, objects: list[JSONObject]) -> None:
+        if self._debugging:
+            await self._debugging.instrument(release, objects)
 
     async def _build_with_data(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
         """Build the images, with all that the containers which they may replace have written into their sources."""
@@ -225,79 +153,25 @@ class Pipeline:
         outdated = []
         for name in sorted(sources & release.artifacts.keys()):
             artifact, mounted = release.artifacts[name], release.project.local_files[name]
-            files, built = await asyncio.to_thread(self._present_and_built, artifact)
+            files, built = await asyncio.to_thread(self.present_and_built, artifact)
             if files != built or mounted.keys() != mounted_before.get(name, {}).keys():
                 outdated.append(name)
             self._warn_once(ignored_data(artifact.source, self.data.copied.keys() - files.keys(), mounted))
         if outdated:
             await self._builder.build(release, release, outdated)
 
-    def _present_and_built(self, artifact: Artifact) -> tuple[Snapshot, Snapshot]:
-        """Return the files that a build would get now, and those that the artifact has got."""
-        present = {**input_snapshot(artifact.source), **self._builder.ignored_data(artifact)}
-        return present, {**artifact.snapshot, **artifact.ignored_data}
-
-    async def pass_on_late_files(self, release: Release) -> set[str]:
-        """Sync what ended pods wrote after the build to their successors. Return the sources that need a rollout."""
-        late, self.data.late = self.data.late, set()
-        stale = set()
-        for name, artifact in release.artifacts.items() if late else ():
-            files, built = await asyncio.to_thread(self._present_and_built, artifact)
-            if self.options.may_sync:  # the watch loop syncs the others
-                files = await asyncio.to_thread(self._builder.ignored_data, artifact)
-            new = [file for file in late & files.keys() if artifact.sources_path and files[file] != built.get(file)]
-            if not await sync_late_files(self.client, self.options.name, release, name, new, self.progress):
-                stale.add(name)
-            elif new and not self.options.may_sync:
-                await self._wait_for_restart(release, name)
-        self.data.late_sources |= stale
-        return stale
-
-    async def _wait_for_restart(self, release: Release, name: str) -> None:
-        endpoint = next((one for one in release.endpoints if one.name == name), None)
-        patience = Patience(self.client.clock, self.options.timeout_seconds)
-        while endpoint and not await is_forwarded(endpoint.port, self.client.clock):
-            await patience.sleep_or_raise(DevError(f"{endpoint.url} does not reach {name} after its restart"))
-
     async def run_once(self) -> Release:
         """Like ``run`` and ``clean_up``, for a command that no watch loop follows."""
         release = await self.run()
         await self.clean_up(release)
-        if stale := await self.pass_on_late_files(release):
+        if stale := await pass_on_late_files(self, release):
             release = await self.run(release, stale)
             await self.clean_up(release)
         return release
 
-    @property
-    def _is_salvaged(self) -> bool:
-        """Whether all built containers run on runtimes of this machine that salvage files."""
-        return bool(self.salvaged.stores) and not self.target.registry
-
     async def _reread_local_files(self, release: Release) -> None:
         if self.data.copied:
             release.project = await asyncio.to_thread(reread_local_files, release.project, self.options.boundary)
-
-    async def _check(self, release: Release, last: Release | None) -> None:
-        """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
-        require_mounts(release.project.contents.compose, release.project.objects)
-        for warning in release.project.warnings:
-            if not last or warning not in last.project.warnings:
-                self.progress(f"warning: {warning}")
-        for source in release.project.sources:
-            Declarations(source.directory)  # a mistake shows now, and not when a container is about to end
-        self._warn_once(replaced_images(release.project))
-        for note in release.project.contents.compose.notes:
-            if not last or note not in last.project.contents.compose.notes:
-                self.progress(f"note: {note}")
-        if not last or last.project.objects != release.project.objects:
-            secrets = self.target.layout.root, Path.home() / ".ssh"
-            compose, is_strict = release.project.contents.compose, self.options.trust.is_strict
-            translated = [obj for obj in release.project.objects if any(obj is own for own in compose.objects)]
-            restrict_workloads(translated)
-            await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
-            self._warn_once(await approve_workloads(self._approver, translated))
-        if self.target.is_local:  # before the build, and again with what the images add
-            await check_node_support(self.client, release.project.objects, self.target.layout)
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
         await self._check(release, last)
@@ -332,29 +206,6 @@ class Pipeline:
         for warning in () if last else unused_options(self.options, release):
             self.progress(f"warning: {warning}")
         return release
-
-    async def prepare(self, source: Source) -> Artifact:
-        """Build a source ahead of the next run."""
-        return await self._builder.prepare(source)
-
-    async def clean_up(self, release: Release | None) -> list[str]:
-        """Delete the objects and images of releases before ``release``, or of all if it is None.
-
-        Return the names of the volumes that are kept. A release works without this, so then a failure is a warning.
-        """
-        try:
-            kept = await self._clean_up(release)
-            await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
-            await self.salvaged.collect()
-            if release and self.target.is_local:
-                labels = release.project.contents.compose.namespace_labels
-                await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
-        except (SextantError, OSError, TransportError) as error:
-            if release is None:
-                raise
-            self.progress(f"warning: what earlier versions left stays until the next deployment: {one_sentence(error)}")
-            return []
-        return kept
 
     async def _clean_up(self, release: Release | None) -> list[str]:
         deleted, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
@@ -414,21 +265,6 @@ class Pipeline:
         record = await read_record(self.client, self.options.name, self.target.namespace)
         own_namespace = [f"namespace/{record.namespace}"] if record and record.instead_of else []
         return list(dict.fromkeys([*own_namespace, *await self._deployer.cluster_wide_objects()]))
-
-    async def _remove_containers(self, *, keeps_files: bool) -> None:
-        if self._hand_over and self.target.is_local:
-            await self._hand_over(
-                self.target.layout, (self.options.name, self.target.namespace), keeps_files=keeps_files
-            )
-
-    def _warn_once(self, warnings: Iterable[str], kind: str = "warning") -> None:
-        for warning in (warning for warning in warnings if warning not in self._told):
-            self.progress(f"{kind}: {warning}")
-            self._told.add(warning)
-
-    async def _review(self, objects: list[JSONObject]) -> None:
-        discovery, namespace = self._deployer.discovery, self.target.namespace
-        await self._approver.decide(await review(self.client, discovery, objects, self.options.name, namespace))
 
     async def _remember(self, attempt: _Attempt, *, has_worked: bool) -> None:
         record = attempt.record or Record(self.options.name, self.target.namespace)
@@ -569,58 +405,6 @@ class Pipeline:
             if reachable_ports(sockets) or find_problem(deployment, pods).exits or clock.monotonic() >= deadline:
                 return sockets
             await clock.sleep(5 * _POLL_SECONDS)
-
-    async def _assemble(self, release: Release, ports: dict[str, int | None]) -> list[JSONObject]:
-        """Return the objects of a built release, with their images and their ports at localhost."""
-        if self.target.is_local:
-            compose = release.project.contents.compose
-            release.pulled_configs = await self._pulls.configs(compose.pulled_images, compose.unpullable_images)
-            self._warn_once(missing_image_hints(release, self.target))
-        objects, servers = assemble(release, ports, self.options, self.target)
-        self._warn_once(release.warnings)
-        self._warn_once(release.notes, "note")
-        if self.target.is_local:
-            self._warn_once(await check_node_support(self.client, objects, self.target.layout))
-            built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
-            await self._follow_claims(release, objects)
-            await self._pulls.prepare(objects, built)
-            await self._remove_containers(keeps_files=True)
-            await join_networks(self.client, self.target.namespace, release.project.contents.compose.namespace_labels)
-            await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
-            ownership = await read_ownership(self.client, self.target.layout)
-            services = (await self.client.list(SERVICES))["items"]
-            local_ports = LocalPorts(services, self.options.name, ownership=ownership)
-            release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
-            self._warn_once(local_ports.warnings)
-        if self._debugging:
-            await self._debugging.instrument(release, objects)
-        if folders := self._copied_folders(release):
-            await asyncio.to_thread(self.salvaged.request, objects, folders)
-            if self.target.is_local and not self._is_salvaged:
-                keep_for_fetching(objects, folders)
-        return objects
-
-    async def _follow_claims(self, release: Release, objects: list[JSONObject]) -> None:
-        compose, node = release.project.contents.compose, self.target.local_node
-        if compose.objects and node and node.name:
-            names = {obj["metadata"]["name"] for obj in objects if obj["kind"] == "PersistentVolumeClaim"}
-            remote = await remote_claims(self.client, names, self.target.namespace, node.name)
-            follow_claims(compose, objects, node, remote, has_images=bool(self.target.pinned_node))
-
-    def _copied_folders(self, release: Release) -> dict[str, Path]:
-        """Return the source folder of each image that runs a copy of one."""
-        copies = (one for one in release.artifacts.values() if one.sources_path)
-        return {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}
-
-    def _mark(self, release: Release, objects: list[JSONObject]) -> None:
-        external = release.project.contents.compose.external_claims
-        for obj in objects:
-            if obj["kind"] == "PersistentVolumeClaim":
-                mark = "true" if obj["metadata"]["name"] in external else "false"
-                workloads.section(obj, "metadata", "annotations").setdefault(EXTERNAL_ANNOTATION, mark)
-        workloads.mark_objects(objects, self.options.name)
-        workloads.confine_services(objects, release.project.manifest_names, workloads.PROJECT_LABEL, self.options.name)
-        workloads.confine_deployments(objects, release.project.manifest_names, self.options.name)
 
     async def _roll_out(self, attempt: _Attempt, ports: dict[str, int | None]) -> Rollout:
         release = attempt.release

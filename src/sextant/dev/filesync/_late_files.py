@@ -6,11 +6,39 @@ from pathlib import Path
 
 from sextant._project.builds.release import Release
 from sextant._project.deploying.logs import list_pods
+from sextant._project.deploying.ports import is_forwarded
+from sextant._project.errors import DevError
+from sextant._project.pipeline.base import ProjectPipeline
 from sextant._project.sync.planning import plan_files
 from sextant.client.rest import RestClient
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import UnreachableError
+from sextant.foundation._waiting import Patience
 from sextant.images.building.steps import Progress
+
+
+async def pass_on_late_files(pipeline: ProjectPipeline, release: Release) -> set[str]:
+    """Sync what ended pods wrote after the build to their successors. Return the sources that need a rollout."""
+    late, pipeline.data.late = pipeline.data.late, set()
+    stale = set()
+    for name, artifact in release.artifacts.items() if late else ():
+        files, built = await asyncio.to_thread(pipeline.present_and_built, artifact)
+        if pipeline.options.may_sync:  # the watch loop syncs the others
+            files = await asyncio.to_thread(pipeline.ignored_data, artifact)
+        new = [file for file in late & files.keys() if artifact.sources_path and files[file] != built.get(file)]
+        if not await sync_late_files(pipeline.client, pipeline.options.name, release, name, new, pipeline.progress):
+            stale.add(name)
+        elif new and not pipeline.options.may_sync:
+            await _wait_for_restart(pipeline, release, name)
+    pipeline.data.late_sources |= stale
+    return stale
+
+
+async def _wait_for_restart(pipeline: ProjectPipeline, release: Release, name: str) -> None:
+    endpoint = next((one for one in release.endpoints if one.name == name), None)
+    patience = Patience(pipeline.client.clock, pipeline.options.timeout_seconds)
+    while endpoint and not await is_forwarded(endpoint.port, pipeline.client.clock):
+        await patience.sleep_or_raise(DevError(f"{endpoint.url} does not reach {name} after its restart"))
 
 
 async def sync_late_files(

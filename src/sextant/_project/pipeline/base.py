@@ -1,0 +1,254 @@
+"""The steps that every deployment of a project has: read it, check it, build it, and assemble its objects.
+
+A subclass runs them in ``_run``, and decides how the objects are applied and when that has succeeded. ``dev`` waits
+until the project answers, and rolls back otherwise. ``compose`` starts services in order, and judges nothing.
+"""
+
+import abc
+import asyncio
+import typing
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+from sextant._project.builds.building import Artifact, input_snapshot
+from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import Release, read_project
+from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.copy_back.application_data import ApplicationData
+from sextant._project.copy_back.declarations import Declarations
+from sextant._project.copy_back.fetched import FetchedFiles, keep_for_fetching
+from sextant._project.copy_back.salvaged import SalvagedFiles
+from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.networks import join_networks, leave_other_networks
+from sextant._project.deploying.node_support import check_node_support
+from sextant._project.deploying.ports import (
+    LocalPorts,
+    expose,
+    free_idle_ports,
+    read_ownership,
+)
+from sextant._project.deploying.pulls import LoginPulls
+from sextant._project.deploying.remote_claims import remote_claims
+from sextant._project.deploying.target import Target
+from sextant._project.errors import ending_with
+from sextant._project.manifests import workloads
+from sextant._project.pipeline.assembly import assemble
+from sextant._project.pipeline.external_claims import share_client_volumes
+from sextant._project.pipeline.image_advice import missing_image_hints, replaced_images
+from sextant._project.pipeline.release_builder import ReleaseBuilder
+from sextant._project.sources.project import Source
+from sextant._project.sources.watching import Snapshot
+from sextant._project.trust.approval import Approver
+from sextant._project.trust.review import review
+from sextant._project.trust.writable_mounts import approve_workloads, restrict_workloads
+from sextant._project.workloads.completion import follow_claims, for_review
+from sextant._project.workloads.required_mounts import require_mounts
+from sextant.api._projects import EXTERNAL_ANNOTATION
+from sextant.client.resources import SERVICES
+from sextant.client.rest import RestClient
+from sextant.cluster.images import NodeImageStore
+from sextant.cluster.layout import Layout
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.cache import BuildCache
+from sextant.wire.http.messages import TransportError
+
+
+class HandOver(typing.Protocol):
+    """Removes what ``compose`` runs of a project on the engine. ``place`` is the project's name and namespace."""
+
+    async def __call__(self, layout: Layout, place: tuple[str, str], *, keeps_files: bool) -> None: ...
+
+
+class ProjectPipeline(abc.ABC):
+    """Builds and deploys one project to one cluster."""
+
+    def __init__(
+        self,
+        options: DevOptions,
+        target: Target,
+        client: RestClient,
+        cache: BuildCache,
+        *,
+        hand_over: HandOver | None = None,
+    ) -> None:
+        self._hand_over = hand_over
+        self.options, self.target, self.client = options, target, client
+        self.progress = cache.progress
+        self.updates = UpdateRecorder(client, options, target.namespace)
+        copies_back = target.is_local and not options.trust.is_strict
+        self._builder = ReleaseBuilder(
+            options, target, cache, self.updates, adds_ignored_data=copies_back and not target.registry
+        )
+        self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
+        self._deployer = Deployer(client, options.name, target.namespace)
+        build_cache = target.layout.build_cache if copies_back else None
+        self.data = ApplicationData(
+            client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
+        )
+        layout = target.layout if target.is_local else None
+        self.salvaged = SalvagedFiles(client, options.name, target.namespace, layout, self.progress)
+        self._fetched = FetchedFiles(
+            client, options.name, target.namespace, layout, self.progress, options.trust.confirm
+        )
+        self._told: set[str] = set()
+        root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
+        self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
+
+    @abc.abstractmethod
+    async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
+        """Build and apply a release that has just been read."""
+
+    @abc.abstractmethod
+    async def _clean_up(self, release: Release | None) -> list[str]:
+        """Delete what earlier releases have left, and return the names of the volumes that are kept."""
+
+    async def _adapt(self, release: Release, objects: list[JSONObject]) -> None:  # noqa: B027 - it is optional
+        """Change the assembled objects, before the files of their containers are registered for copying back."""
+
+    async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
+        """Build and deploy the project, and return the new release.
+
+        Images of the previous release ``last``, if any, are reused, except for the source folders named in ``stale``.
+
+        Raises:
+            FailedStartError: the first start has failed in part or whole.
+            DevError: the build has failed, or the deployment, which was then rolled back.
+
+        """
+        project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
+        if self.target.is_local:
+            await share_client_volumes(self.client, project, self.target.namespace, self._approver)
+        if not last:
+            await self.salvaged.request_existing()
+            await self.salvaged.collect()
+        try:
+            with ending_with(self.options.alternative(project.contents)):
+                return await self._run(Release(project, {}, {}), last, stale)
+        finally:
+            await self.data.resume()
+
+    async def prepare(self, source: Source) -> Artifact:
+        """Build a source ahead of the next run."""
+        return await self._builder.prepare(source)
+
+    async def clean_up(self, release: Release | None) -> list[str]:
+        """Delete the objects and images of releases before ``release``, or of all if it is None.
+
+        Return the names of the volumes that are kept. A release works without this, so then a failure is a warning.
+        """
+        try:
+            kept = await self._clean_up(release)
+            await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
+            await self.salvaged.collect()
+            if release and self.target.is_local:
+                labels = release.project.contents.compose.namespace_labels
+                await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
+        except (SextantError, OSError, TransportError) as error:
+            if release is None:
+                raise
+            self.progress(f"warning: what earlier versions left stays until the next deployment: {one_sentence(error)}")
+            return []
+        return kept
+
+    def ignored_data(self, artifact: Artifact) -> Snapshot:
+        """Return the files from containers that a source's build ignores, and that its next container gets anyway."""
+        return self._builder.ignored_data(artifact)
+
+    def present_and_built(self, artifact: Artifact) -> tuple[Snapshot, Snapshot]:
+        """Return the files that a build would get now, and those that the artifact has got."""
+        present = {**input_snapshot(artifact.source), **self._builder.ignored_data(artifact)}
+        return present, {**artifact.snapshot, **artifact.ignored_data}
+
+    @property
+    def _is_salvaged(self) -> bool:
+        """Whether all built containers run on runtimes of this machine that salvage files."""
+        return bool(self.salvaged.stores) and not self.target.registry
+
+    async def _check(self, release: Release, last: Release | None) -> None:
+        """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
+        require_mounts(release.project.contents.compose, release.project.objects)
+        for warning in release.project.warnings:
+            if not last or warning not in last.project.warnings:
+                self.progress(f"warning: {warning}")
+        for source in release.project.sources:
+            Declarations(source.directory)  # a mistake shows now, and not when a container is about to end
+        self._warn_once(replaced_images(release.project))
+        for note in release.project.contents.compose.notes:
+            if not last or note not in last.project.contents.compose.notes:
+                self.progress(f"note: {note}")
+        if not last or last.project.objects != release.project.objects:
+            secrets = self.target.layout.root, Path.home() / ".ssh"
+            compose, is_strict = release.project.contents.compose, self.options.trust.is_strict
+            translated = [obj for obj in release.project.objects if any(obj is own for own in compose.objects)]
+            restrict_workloads(translated)
+            await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
+            self._warn_once(await approve_workloads(self._approver, translated))
+        if self.target.is_local:  # before the build, and again with what the images add
+            await check_node_support(self.client, release.project.objects, self.target.layout)
+
+    async def _review(self, objects: list[JSONObject]) -> None:
+        discovery, namespace = self._deployer.discovery, self.target.namespace
+        await self._approver.decide(await review(self.client, discovery, objects, self.options.name, namespace))
+
+    async def _assemble(self, release: Release, ports: dict[str, int | None]) -> list[JSONObject]:
+        """Return the objects of a built release, with their images and their ports at localhost."""
+        if self.target.is_local:
+            compose = release.project.contents.compose
+            release.pulled_configs = await self._pulls.configs(compose.pulled_images, compose.unpullable_images)
+            self._warn_once(missing_image_hints(release, self.target))
+        objects, servers = assemble(release, ports, self.options, self.target)
+        self._warn_once(release.warnings)
+        self._warn_once(release.notes, "note")
+        if self.target.is_local:
+            self._warn_once(await check_node_support(self.client, objects, self.target.layout))
+            built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
+            await self._follow_claims(release, objects)
+            await self._pulls.prepare(objects, built)
+            await self._remove_containers(keeps_files=True)
+            await join_networks(self.client, self.target.namespace, release.project.contents.compose.namespace_labels)
+            await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
+            ownership = await read_ownership(self.client, self.target.layout)
+            services = (await self.client.list(SERVICES))["items"]
+            local_ports = LocalPorts(services, self.options.name, ownership=ownership)
+            release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
+            self._warn_once(local_ports.warnings)
+        await self._adapt(release, objects)
+        if folders := self._copied_folders(release):
+            await asyncio.to_thread(self.salvaged.request, objects, folders)
+            if self.target.is_local and not self._is_salvaged:
+                keep_for_fetching(objects, folders)
+        return objects
+
+    async def _follow_claims(self, release: Release, objects: list[JSONObject]) -> None:
+        compose, node = release.project.contents.compose, self.target.local_node
+        if compose.objects and node and node.name:
+            names = {obj["metadata"]["name"] for obj in objects if obj["kind"] == "PersistentVolumeClaim"}
+            remote = await remote_claims(self.client, names, self.target.namespace, node.name)
+            follow_claims(compose, objects, node, remote, has_images=bool(self.target.pinned_node))
+
+    def _copied_folders(self, release: Release) -> dict[str, Path]:
+        """Return the source folder of each image that runs a copy of one."""
+        copies = (one for one in release.artifacts.values() if one.sources_path)
+        return {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}
+
+    def _mark(self, release: Release, objects: list[JSONObject]) -> None:
+        external = release.project.contents.compose.external_claims
+        for obj in objects:
+            if obj["kind"] == "PersistentVolumeClaim":
+                mark = "true" if obj["metadata"]["name"] in external else "false"
+                workloads.section(obj, "metadata", "annotations").setdefault(EXTERNAL_ANNOTATION, mark)
+        workloads.mark_objects(objects, self.options.name)
+        workloads.confine_services(objects, release.project.manifest_names, workloads.PROJECT_LABEL, self.options.name)
+        workloads.confine_deployments(objects, release.project.manifest_names, self.options.name)
+
+    async def _remove_containers(self, *, keeps_files: bool) -> None:
+        if self._hand_over and self.target.is_local:
+            await self._hand_over(
+                self.target.layout, (self.options.name, self.target.namespace), keeps_files=keeps_files
+            )
+
+    def _warn_once(self, warnings: Iterable[str], kind: str = "warning") -> None:
+        for warning in (warning for warning in warnings if warning not in self._told):
+            self.progress(f"{kind}: {warning}")
+            self._told.add(warning)
