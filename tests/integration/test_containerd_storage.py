@@ -134,7 +134,7 @@ async def serving(config, namespace="default", *plugins):
 
 def stored(config):
     """Count the blobs and snapshots on disk."""
-    return len(list(config.root.glob("content/blobs/*/*"))), len(list(config.root.glob("snapshots/[!0]*")))
+    return len(list(config.root.glob("content/blobs/*/*"))), len(list(config.root.glob("snapshots/[!0]*/fs")))
 
 
 @pytest.fixture
@@ -285,19 +285,29 @@ async def test_a_python_snapshotter_commits_what_clients_change(config, name, us
         assert commits == ["", CHAIN]
 
 
-@pytest.mark.parametrize(("step", "survivor"), [("commit_layer", "work"), ("remove", "layer")])
+async def test_the_mounts_of_a_snapshot_can_still_be_used_just_after_its_commit(config):
+    async with serving(config) as client:
+        source = Path((await client.prepare("work", ""))[0]["source"])
+        (source / "file").write_text("mine")
+        await client("Snapshots.Commit", key="work", name="layer", labels=ROOT)
+        assert (source / "file").read_text() == "mine"
+    assert not source.parent.exists()
+
+
+@pytest.mark.parametrize(("step", "survivor"), [("commit_layer", "work"), ("commit_mounted", "layer")])
 async def test_a_crash_during_a_commit_leaves_the_old_snapshot_or_the_new(config, monkeypatch, step, survivor):
     crashed, original = config_for(config.data_dir / "copy"), getattr(Snapshotter, step)
 
-    def copy_the_disk_first(*arguments):
+    def copy_the_disk(*arguments):
+        result = original(*arguments) if step == "commit_mounted" else None
         for part in ("snapshots", "containerd"):
             shutil.copytree(config.root / part, crashed.root / part, ignore=shutil.ignore_patterns("#*"))
-        return original(*arguments)
+        return result or original(*arguments)
 
     async with serving(config) as client:
         (Path((await client.prepare("work", ""))[0]["source"]) / "file").write_text("mine")
         with monkeypatch.context() as patch:
-            patch.setattr(Snapshotter, step, copy_the_disk_first)
+            patch.setattr(Snapshotter, step, copy_the_disk)
             await client("Snapshots.Commit", key="work", name="layer", labels=ROOT)
     async with serving(replace(crashed, snapshotter="overlayfs")) as client:
         await client("Snapshots.Cleanup")

@@ -11,6 +11,7 @@ layer alone, and need not compare two whole trees.
 # ruff: noqa: N802 - the methods bear the names of the RPCs
 
 import asyncio
+import logging
 import os
 import uuid
 from collections.abc import AsyncGenerator
@@ -35,6 +36,9 @@ from sextant.runtime.errors import (
 from sextant.runtime.image.snapshots import CLIENT_OWNER, Snapshotter
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
+logger = logging.getLogger("sextant.runtime.snapshots")
+
+_MOUNT_SECONDS = 30.0
 _PAGE_ITEMS = 100
 _OPTION_BYTES = 4000
 """The kernel takes one page of mount options."""
@@ -166,7 +170,7 @@ class Snapshots:
     def _layers_below(self, backend: str) -> list[Path]:
         """Return the directories of a snapshot's parents, the highest first, if they are layers of overlayfs."""
         snapshotter = self._snapshotter
-        if type(snapshotter) is not Snapshotter or not snapshotter.use_overlay:
+        if not self._has_plain_overlays:
             return []
         layers = []
         snapshot = snapshotter.get(backend)
@@ -207,7 +211,7 @@ class Snapshots:
                 intent = {"name": name, "labels": labels, "backend": backend}
                 storage.snapshots.put(call.namespace, old.key, {**active, "committing": intent})
                 try:
-                    await asyncio.to_thread(self._snapshotter.commit, active["backend"], backend)
+                    await self._commit_files(active["backend"], backend)
                 except Exception:
                     storage.settle_commit(call.namespace, old.key)
                     raise
@@ -215,6 +219,30 @@ class Snapshots:
                 storage.settle_commit(call.namespace, old.key)
             storage.release(call, old)
         storage.daemon.events.publish(call.namespace, "/snapshot/commit", request)
+
+    async def _commit_files(self, key: str, name: str) -> None:
+        """Commit a snapshot, but leave its mount in place for a while.
+
+        In containerd a commit moves no files, so BuildKit may mount what it was told just before another step's commit.
+        """
+        if not self._has_plain_overlays:
+            await asyncio.to_thread(self._snapshotter.commit, key, name)
+            return
+        directory = await asyncio.to_thread(self._snapshotter.commit_mounted, key, name)
+        self._storage.daemon.context.host.spawn(self._unmount_later(directory), name="unmount a committed snapshot")
+
+    async def _unmount_later(self, directory: Path) -> None:
+        try:
+            await self._storage.daemon.context.clock.sleep(_MOUNT_SECONDS)
+        finally:  # also when the runtime stops
+            try:
+                await uninterrupted(asyncio.to_thread(self._snapshotter.remove_mounted, directory))
+            except OSError as error:
+                logger.warning("%s stays until the next start: %s", directory, error)
+
+    @property
+    def _has_plain_overlays(self) -> bool:
+        return type(self._snapshotter) is Snapshotter and self._snapshotter.use_overlay
 
     def _is_cri_layer(self, call: Call, name: str, active: JSONMapping) -> bool:
         """Whether a client has unpacked a layer for the CRI, which then need not unpack it again."""

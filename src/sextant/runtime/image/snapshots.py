@@ -93,6 +93,7 @@ class Snapshotter:
         self.use_overlay = use_overlay
         directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._snapshots: dict[str, Snapshot] = {}
+        self._still_mounted: set[Path] = set()
         self._load()
         taken = (
             int(child.name.removeprefix("new-")) for child in directory.iterdir() if _OWN_NAME.fullmatch(child.name)
@@ -212,10 +213,28 @@ class Snapshotter:
 
     def commit(self, key: str, name: str) -> None:
         """Turn the writable snapshot ``key`` into the committed snapshot ``name``, by way of ``commit_layer``."""
+        unmount(self.files(self._snapshots[key]).with_name("rootfs"))
+        self._move_to_layer(key, name)
+        self.remove(key)
+
+    def commit_mounted(self, key: str, name: str) -> Path:
+        """Commit an overlay that stays mounted, and return the directory that ``remove_mounted`` is to be given."""
+        path = self.files(self._snapshots[key]).parent
+        self._move_to_layer(key, name)
+        self._still_mounted.add(path)
+        del self._snapshots[key]
+        (path / "meta.json").unlink()
+        return path
+
+    def remove_mounted(self, path: Path) -> None:
+        unmount(path / "rootfs")
+        remove_tree(path, ignore_errors=True)
+        self._still_mounted.discard(path)
+
+    def _move_to_layer(self, key: str, name: str) -> None:
         snapshot = self._snapshots[key]
         files = self.files(snapshot)
         applied = {"size": self.usage(key)[0], "implied": []}
-        unmount(files.with_name("rootfs"))
         if not self.use_overlay:  # a whole tree, in which deleted files have left no whiteouts
             os.setxattr(files, OPAQUE_XATTR, b"y")
         path = self.new_layer()
@@ -228,7 +247,6 @@ class Snapshotter:
             (path / "fs").rename(files)
             self.abandon(path)
             raise
-        self.remove(key)
 
     def files(self, snapshot: Snapshot) -> Path:
         """Return the directory with a snapshot's own files."""
@@ -261,6 +279,8 @@ class Snapshotter:
 
     def unmount_all(self) -> None:
         """Unmount every writable snapshot. ``mount`` can remount each one."""
+        for path in list(self._still_mounted):
+            self.remove_mounted(path)
         for snapshot in self.all():
             if snapshot.kind == "active":
                 unmount(self.directory / str(snapshot.number) / "rootfs")
