@@ -1,6 +1,7 @@
 """Where buildah alone would give another image than BuildKit: variables, named contexts, locks and settings."""
 
 import os
+import tarfile
 
 import pytest
 
@@ -121,9 +122,41 @@ async def test_steps_run_with_runc_whatever_buildah_prefers(site, tmp_path, monk
 async def test_a_locked_cache_has_only_the_steps_files(site):
     await site.build("""FROM base
 RUN --mount=type=cache,sharing=locked,target=/c touch /c/own
-RUN --mount=type=cache,target=/c cp -r /c /out && echo = $(ls -A /out)
+ENV HIDDEN=c
+RUN --mount=type=cache,target=/c cd / && cp -r $(echo $HIDDEN) /out && echo = $(ls -A /out)
 """)
     assert site.said() == ["own"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_mount_points_are_gone_after_their_step(site, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_DIR", "/etc/ssl/certs")
+    text = """FROM base
+RUN mkdir /kept && ln -s /kept /link
+RUN --mount=type=cache,target=/a/b/c --mount=type=tmpfs,target=/link/d/e --mount=target=/f/g touch /f/own
+"""
+    await site.build(text, "parent")
+    await site.build("FROM base\nCOPY --from=parent / /p\nRUN cd /p && echo = $(find a f kept run 2>/dev/null)")
+    assert site.said() == ["f f/own kept"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_a_step_has_no_hostname_unless_the_dockerfile_sets_one(site):
+    await site.build("FROM base\nRUN echo = x$(env | grep HOSTNAME)\nENV HOSTNAME=own\nRUN echo = $HOSTNAME")
+    assert site.said() == ["x", "own"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_the_folders_that_an_archive_implies_stay_with_root(site):
+    with tarfile.open(site.context / "pack.tgz", "w:gz") as archive:
+        archive.add(site.context, "listed", recursive=False)
+        archive.addfile(tarfile.TarInfo("listed/implied/file"))
+    text = "FROM base\nADD --chown=7:8 pack.tgz /to/\nRUN echo = $(find /to | xargs stat -c %u:%g)"
+    await site.build(text)
+    assert site.said() == ["7:8 0:0 0:0 0:0"]
 
 
 @pytest.mark.long

@@ -1,14 +1,36 @@
 """The OCI runtime that buildah starts ``RUN`` with."""
 
 import os
+import shlex
+import sys
+from pathlib import Path
 
 from sextant.foundation.programs import find_program
 
+_WRAPPER = """#!/bin/sh
+for word; do
+    case $word in
+        create | delete) {hook} "$word" "$@" || exit; break ;;
+    esac
+done
+exec {runtime} "$@"
+"""
 
-def runtime_options() -> list[str]:
-    """Return the option that names runc, the node's default runtime, unless ``$BUILDAH_RUNTIME`` names one.
 
-    On its own, buildah prefers crun, which fails if cgroups are in hybrid mode. Without runc, buildah chooses.
+def runtime_options(work: Path, caches: Path | None) -> list[str]:
+    """Return the option that names a wrapper of the runtime, which runs ``_step_hook`` before and after each step.
+
+    The runtime is ``$BUILDAH_RUNTIME``, or else runc: buildah would prefer crun, which fails if cgroups are in hybrid
+    mode. With ``caches``, cache mounts keep their files there, apart from buildah's lock files.
     """
-    runtime = os.environ.get("BUILDAH_RUNTIME") or find_program("runc")
-    return [f"--runtime={runtime}"] if runtime else []
+    runtime = os.environ.get("BUILDAH_RUNTIME") or find_program("runc") or find_program("crun")
+    if not runtime:
+        return []
+    folder = work / "runtime"
+    folder.mkdir()
+    hook = [sys.executable, "-I", "-S", str(Path(__file__).with_name("_step_hook.py"))]
+    hook += [str(folder / "mount-points"), str(caches or "")]
+    wrapper = folder / Path(runtime).name  # buildah tells runtimes apart by their names
+    wrapper.write_text(_WRAPPER.format(hook=shlex.join(hook), runtime=shlex.quote(runtime)), errors="surrogateescape")
+    wrapper.chmod(0o700)
+    return [f"--runtime={wrapper if os.access(wrapper, os.X_OK) else runtime}"]

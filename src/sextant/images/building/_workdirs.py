@@ -49,10 +49,14 @@ class Workdirs:
             return [step]
         if self._exists(folder, scope) or _is_new_home(folder, scope):
             return [step]
-        self._is_used = True
-        flags = (f"--from={_CONTEXT}", f"--chown={_normalized(user)}")
+        flags = (self.empty_source(), f"--chown={_normalized(user)}")
         paths = json.dumps(["folder/", f"{escaped(folder)}/"], ensure_ascii=False)
         return [Instruction(step.line, "COPY", flags, paths), step]
+
+    def empty_source(self) -> str:
+        """Return the flag of a ``COPY`` whose source ``folder/`` is empty."""
+        self._is_used = True
+        return f"--from={_CONTEXT}"
 
     def options(self, work: Path) -> list[str]:
         """Make the empty folder if it is needed, and return the flags that supply it."""

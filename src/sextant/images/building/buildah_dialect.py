@@ -13,9 +13,11 @@ import shlex
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from pathlib import Path, PurePosixPath
+from functools import partial
+from pathlib import Path
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building._archives import with_implied_folders
 from sextant.images.building._arguments import with_buildkits_variables
 from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
 from sextant.images.building._features import USE_BUILDKIT
@@ -36,7 +38,6 @@ _HAS_CACHE_MOUNTS = (1, 24)
 _HAS_BUILD_CONTEXTS = (1, 27)
 _HIDES_LOCK_FILES = (1, 29)
 """Older buildah keeps the lock of a cache in a file among the cached ones."""
-_LOCK_TARGET = "/dev/.cache-lock"
 _PORTS = re.compile(r"\d+(-\d+)?(/\w+)?")
 _HEREDOCS = "sextant-heredocs"
 _HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=.*)")
@@ -89,8 +90,6 @@ class BuildahDialect:
         self._as_written: dict[str, str] = {}
         self._owner = context_id(context)
         self._has_locks = False
-        self._names_a_cache = False
-        self._locks_apart = False
         self._stage_mounts: dict[tuple[int, str], StageMount] = {}
         environments = {
             name: dict(entry.partition("=")[::2] for entry in base.get("Env") or ()) for name, base in bases.items()
@@ -99,10 +98,11 @@ class BuildahDialect:
         if version >= _HAS_BUILD_CONTEXTS:
             workdirs = Workdirs(dockerfile, bases, self._exists)
             dockerfile = dockerfile.rewritten(workdirs.rewrite, environments)
+            add_folders = partial(with_implied_folders, context=context, workdirs=workdirs, place=self._path)
+            dockerfile = dockerfile.rewritten(add_folders, environments)
             self.options += workdirs.options(work)
         self.dockerfile = dockerfile.rewritten(self._rewrite, environments)
         if self._has_locks:  # now known, which also changes the cache mounts that come before the first lock
-            self._locks_apart = self._names_a_cache and version < _HIDES_LOCK_FILES
             self.dockerfile = dockerfile.rewritten(self._rewrite, environments)
         for _, mount in sorted(self._stage_mounts.items(), reverse=True):  # so that earlier stages keep their numbers
             mount.prepare(self.dockerfile, version)
@@ -113,6 +113,10 @@ class BuildahDialect:
             self.context = work / "context"
             self._as_written[str(self.context)] = str(context)
             copy_sources(context, {"."} if triggers else self._sources, self.context, ignore)
+
+    @property
+    def shows_lock_files(self) -> bool:
+        return self._has_locks and self._version < _HIDES_LOCK_FILES
 
     def as_written(self, line: str) -> str:
         """Return a line of buildah's output without the mount options that were added."""
@@ -176,11 +180,7 @@ class BuildahDialect:
 
     def _run(self, run: Instruction, flags: list[str], scope: Scope) -> Instruction:
         mounts = [one for flag in flags if flag.startswith("--mount=") for one in self._mounts(flag, scope, run.line)]
-        caches = (mount.get("target", "") for mount in mounts if mount["type"] == "cache")
-        self._names_a_cache |= any(self._names_folder(run, target, scope) for target in caches)
         mounts = _with_one_lock([*mounts, *compiler_caches(self._written, self._original, scope)])
-        if self._locks_apart:
-            mounts = _with_lock_apart(mounts)
         if self._version < _HAS_CACHE_MOUNTS:
             mounts = [mount for mount in mounts if mount["type"] != "cache"]
         shell = scope.shell or self._bases.get(scope.image, {}).get("Shell") or ("/bin/sh", "-c")
@@ -195,17 +195,6 @@ class BuildahDialect:
         if flags:
             self._as_written[" ".join(["RUN", *flags])] = " ".join(["RUN", *run.flags])
         return replace(adapted, flags=tuple(flags))
-
-    def _names_folder(self, run: Instruction, folder: str, scope: Scope) -> bool:
-        """Whether a command may list or copy a folder: it names that or a parent, or runs in one of them.
-
-        Only such Dockerfiles get their locks apart, since a changed mount gives an image another ID.
-        """
-        places = [path for path in (PurePosixPath(folder), *PurePosixPath(folder).parents) if path.name]
-        workdir = PurePosixPath(self._base_workdir(scope), scope.workdir)
-        command = expand(str(replace(run, flags=())), {"HOME": "/root", **scope.variables}).replace("~/", "/root/")
-        words = {PurePosixPath(workdir, word) for word in re.findall(r"[\w./@+-]+", command)}
-        return workdir in places or not words.isdisjoint(places)
 
     def _exists(self, path: str, scope: Scope) -> bool:
         return scope.has_made(path, self._original, self._base_workdir(scope)) or self._base_has(scope.image, path)
@@ -397,19 +386,6 @@ def _mount_flag(mount: dict[str, str]) -> str:
     """Return a mount's flag, with switches such as ``rw`` bare: newer buildah refuses a value for them."""
     is_switch = {key: value == "true" and key not in ("id", "from", "source") for key, value in mount.items()}
     return "--mount=" + ",".join(key if is_switch[key] else f"{key}={value}" for key, value in mount.items())
-
-
-def _with_lock_apart(mounts: list[dict[str, str]]) -> list[dict[str, str]]:
-    """Move the lock to an empty cache of its own. The caches get new ids, as earlier builds have left lock files."""
-    result = []
-    for mount in mounts:
-        if mount["type"] != "cache" or "id" not in mount:
-            result.append(mount)
-            continue
-        result.append({key: value for key, value in mount.items() if key != "sharing"} | {"id": f"files-{mount['id']}"})
-        if "sharing" in mount:
-            result.append({"type": "cache", "id": f"lock-{mount['id']}", "target": _LOCK_TARGET, "sharing": "locked"})
-    return result
 
 
 def _with_one_lock(mounts: list[dict[str, str]]) -> list[dict[str, str]]:

@@ -396,7 +396,7 @@ class _Buildah:
         options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
-        options += runtime_options()
+        options += runtime_options(work, self._home / "tmp/cache-files" if dialect.shows_lock_files else None)
         options += [*self._cache.builder_options, *self._cache.buildah_options]
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
         options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]

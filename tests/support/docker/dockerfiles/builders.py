@@ -22,7 +22,7 @@ from sextant.images.oci.layout import write_archive
 from sextant.images.oci.platform import host_platform
 from sextant.images.remote.access import Access
 from tests.support.docker.buildkit import PROGRAMS, buildkit_engine, docker
-from tests.support.docker.dockerfiles.comparison import LEFT_BY_BUILDAH, Facts, differences, facts_from, facts_of
+from tests.support.docker.dockerfiles.comparison import Facts, differences, facts_from, facts_of
 from tests.support.docker.dockerfiles.generator import Case
 from tests.support.docker.engines import MIRROR, Engine, serving
 from tests.support.docker.images import COMMANDS, IMAGE, PATH, layer_of
@@ -55,8 +55,7 @@ async def build_with_buildah(cache: BuildCache, case: Case, context: Path) -> Fa
             return str(error)
         manifest = image.manifest(host_platform())
         config = json.loads(image.content.read(manifest.config.digest))
-        facts = facts_from(config, [image.content.read(layer.digest) for layer in manifest.layers])
-    return {key: value for key, value in facts.items() if key not in LEFT_BY_BUILDAH}
+        return facts_from(config, [image.content.read(layer.digest) for layer in manifest.layers])
 
 
 async def store_base(cache: BuildCache, archive: Path) -> None:
@@ -129,9 +128,17 @@ def judge(case: Case, dockers: Builder, plain: Builder, ours: Builder, *, may_re
             expected = pool.submit(dockers, case, context)
             found = ours(case, context)
             verdict, details = compare(expected.result(), found, may_refuse=may_refuse)
-        if verdict == "different" and compare(plain(case, context), found, may_refuse=False)[0] != "different":
+        if verdict == "different" and is_explained(expected.result(), plain(case, context), found):
             return "newer", details
     return verdict, details
+
+
+def is_explained(older: Facts | str, newer: Facts | str, found: Facts | str) -> bool:
+    """Whether we fail as the newer BuildKit does, or have each fact as one of the two has it."""
+    if isinstance(found, str) or isinstance(newer, str):
+        return isinstance(found, str) and isinstance(newer, str)
+    older = newer if isinstance(older, str) else older
+    return all(found.get(key) in (older.get(key), newer.get(key)) for key in {*found, *older, *newer})
 
 
 def compare(expected: Facts | str, found: Facts | str, *, may_refuse: bool) -> tuple[str, list[str]]:

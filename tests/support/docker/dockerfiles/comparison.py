@@ -22,8 +22,6 @@ SETTINGS = (
 )
 RUNTIME_PATHS = ("/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 """Mount points that a builder may leave behind. Every container has something else mounted there."""
-LEFT_BY_BUILDAH = ("/run/ca-bundle.pem", "/run/build-mounts")
-"""The empty mount points that the manual lists. Only buildah's path may have them."""
 BUILDERS_LABEL = "io.buildah.version"
 
 

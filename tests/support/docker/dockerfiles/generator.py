@@ -1,5 +1,6 @@
 """Makes a Dockerfile, its context and its build arguments from a seed. Most cases are valid."""
 
+import gzip
 import io
 import random
 import tarfile
@@ -59,7 +60,10 @@ class Case:
         (folder / "empty").mkdir(mode=0o750)
         (folder / "link").symlink_to("a.txt")
         (folder / "src/up").symlink_to("../a.txt")
-        with tarfile.open(folder / "pack.tar.gz", "w:gz") as archive:
+        with (
+            gzip.GzipFile(folder / "pack.tar.gz", "w", mtime=0) as file,
+            tarfile.open(fileobj=file, mode="w") as archive,
+        ):
             entry = tarfile.TarInfo("packed/file")
             entry.size, entry.uid, entry.gid, entry.mode = 4, 5, 6, 0o640
             archive.addfile(entry, io.BytesIO(b"text"))
@@ -176,6 +180,7 @@ class Generator:
         output = self.unique("/tmp/out")
         origin = self.pick((*self.stages, "busybox"))
         cache = f"--mount=type=cache,id={self.seed}-{self.count},target=/c,mode=0777"
+        nested = self.pick(("/deep/er/m", "/var/run/a/m"))
         forms = {
             f"RUN {SHOW_VARIABLES} $(id -u):$(id -g) $PWD $HOME >{output}": 8,
             f'RUN ["/bin/sh", "-c", "echo $A $MODE >{output}"]': 1,
@@ -184,6 +189,7 @@ class Generator:
             f"RUN --mount=from={origin},source=/opt,target=/m ls /m >{output}": 1,
             f"RUN {cache},sharing={self.pick(('locked', 'shared'))} touch /c/made && ls -A /c >{output}": 1,
             f"RUN --mount=type=tmpfs,target=/opt ls -A /opt >{output}": 1,
+            f"RUN --mount=type=tmpfs,target={nested} env | grep -c HOST >{output} || :": 1,
             f"RUN <<EOF\n{SHOW_VARIABLES} >{output}\nln -s {output} {output}.link\nEOF": 1,
             f"RUN cat <<-'EOF' >{output}\n\t$A\n\tEOF": 0.5,
         }

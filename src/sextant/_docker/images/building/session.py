@@ -27,6 +27,7 @@ from sextant.client.resources import JOBS
 from sextant.client.rest import WriteOptions
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import find_program
 from sextant.images.building.cache import link_or_copy
 from sextant.images.building.dockerfile import Instruction, command_of
 from sextant.images.oci.manifest import Descriptor, Manifest, load_object, parse_manifest
@@ -150,6 +151,8 @@ class Build:
 async def _worker(daemon: Daemon) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     # Docker could be this engine, and Podman would pull without the image policies.
     environment = os.environ | {"SEXTANT_BUILDER": "buildah"}
+    if not environment.get("BUILDAH_RUNTIME"):
+        environment["BUILDAH_RUNTIME"] = find_program(daemon.context.config.runc)
     environment.pop("NOTIFY_SOCKET", None)  # runc would wait for a step to report that it is ready
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-m", "sextant._docker.images.building.worker"),
