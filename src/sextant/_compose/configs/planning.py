@@ -1,4 +1,9 @@
-"""Plans the services of a project. This reads the project's files, and changes nothing."""
+"""Plans the services of a project. This reads the project's files, and changes nothing.
+
+Each service's ``Draft`` passes through the steps of ``_plan_service``, and is then hashed. ``up`` replaces a container
+whose hash differs, so any change of the result recreates the containers of running projects. A service that shares
+another's volumes or namespaces needs that one's draft, which is why drafts are made on demand.
+"""
 
 import functools
 from collections.abc import Collection, Iterable
@@ -66,7 +71,8 @@ def _plan_service(draft: Draft) -> None:
     plan.extension = plan.place.extension | {"Service": plan.key, "Mounts": {}, "SocketViews": [], "Files": {}}
     for step in (plan_process, plan_networking, plan_security, plan_mounts, plan_files):
         step(draft)
-    plan.runs_as_root = plan.place.is_rootless and draft.writes_project and bool(plan.definition.builder_of(plan.key))
+    if plan.place.is_rootless and draft.writes_project:
+        plan.runs_as_root = bool(plan.definition.builder_of(plan.key))
     names = [draft.document["networks"][key]["name"] for key in plan.networks]
     names += [volume.name for volume in plan.volumes.values()]
     documents = [plan.config, plan.host_config, plan.extension, plan.networks, plan.hooks]

@@ -110,7 +110,10 @@ def plan_namespace(draft: Draft, key: str, mode: str) -> None:
     elif kind == "service":
         mode = f"service:{name}"
         # A process can take over another that it sees, with all the privileges of that one.
-        if any(key in ("pid", privilege.key) for privilege in draft.other(name).plan.privileges):
+        privileges = draft.other(name).plan.privileges
+        sees_privileged_process = key == "pid" and bool(privileges)
+        joins_privileged_namespace = any(privilege.key == key for privilege in privileges)
+        if sees_privileged_process or joins_privileged_namespace:
             is_kept = draft.asks(key, mode)
     if is_kept:
         draft.host_config[field] = mode

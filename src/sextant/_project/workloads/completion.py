@@ -1,4 +1,9 @@
-"""Completes translated workloads with what their images declare and what depends on the node. No I/O."""
+"""Completes translated workloads with what their images declare and what depends on the node. No I/O.
+
+A project is translated before its images are built or pulled. Docker also gives a container the volumes, health check
+and user of its image, so ``complete`` adds those later, to copies of the translation's objects. The other functions
+choose the workloads' node, and prepare them for the review of their privileges.
+"""
 
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
@@ -64,11 +69,8 @@ def complete(
             _ask_for_docker_network(template)
             docker_view.add_image(obj, config)
             workloads.keep_files(obj, container)
-        may_complete = docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED)
-        if runs_the_images_server(container, config) and not settings.has_restart_policy:
-            workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)
-        elif may_complete and not settings.has_restart_policy:
-            warnings.append(f"service {name}: it has no 'restart', but unlike in Compose it runs again if it fails")
+        if not settings.has_restart_policy:
+            warnings += _choose_restarts(name, template, config)
         for other, read_only in [*settings.volumes_from.items(), (name, False)]:
             owner = translation.deferred[other]
             claims = _add_image_volumes(obj, owner, config_of(owner) or {}, is_local=bool(node), read_only=read_only)
@@ -76,21 +78,31 @@ def complete(
         volumes.keep_one_writer(obj)
         if settings.is_internal:
             workloads.section(template, "metadata", "labels").update(INTERNAL_LABELS)
-        if any(one["mountPath"] in _ABOVE_TOKEN and "readOnly" in one for one in container.get("volumeMounts", ())):
+        read_only_paths = {one["mountPath"] for one in container.get("volumeMounts", ()) if "readOnly" in one}
+        if read_only_paths.intersection(_ABOVE_TOKEN):
             template["spec"]["automountServiceAccountToken"] = False
         warnings += [f"service {name}: {text}" for text in _place(template, settings, config, node)]
     return warnings
 
 
+def _choose_restarts(name: str, template: JSONObject, config: JSONMapping) -> list[str]:
+    """Have a service without ``restart`` always run again if it is a server. Return the warning for any other."""
+    if runs_the_images_server(template["spec"]["containers"][0], config):
+        workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)
+    elif docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED):
+        return [f"service {name}: it has no 'restart', but unlike in Compose it runs again if it fails"]
+    return []
+
+
 def restart_notes(translation: Translation, objects: Sequence[JSONObject], node: LocalNode | None) -> list[str]:
     """Name the services that run again although they have no ``restart``, except those that ``complete`` warns of."""
-    names = [
-        obj["metadata"]["name"]
-        for obj in _own_workloads(translation, objects)
-        if obj["kind"] == "Deployment"
-        and not translation.deferred[obj["metadata"]["name"]].has_restart_policy
-        and not docker_annotations.annotation(obj["spec"]["template"], docker_annotations.STAYS_COMPLETED)
-    ]
+    names = []
+    for obj in _own_workloads(translation, objects):
+        name = obj["metadata"]["name"]
+        may_complete = docker_annotations.annotation(obj["spec"]["template"], docker_annotations.STAYS_COMPLETED)
+        always_restarts = obj["kind"] == "Deployment" and not may_complete
+        if always_restarts and not translation.deferred[name].has_restart_policy:
+            names.append(name)
     if translation.is_exact or not names:
         return []
     remedy = '; restart: "no" prevents that' if node else ""
@@ -168,12 +180,14 @@ def _needs_machine(template: JSONMapping, node: LocalNode) -> bool:
 
 def runs_the_images_server(container: JSONMapping, config: JSONMapping) -> bool:
     """Whether the image exposes a port, and the container runs the image's own program, if with other options."""
-    program, own = (
-        posixpath.basename(next(iter(words or ()), "")) for words in (container.get("args"), config.get("Cmd"))
-    )
-    is_option = any(word.startswith("-") for word in container.get("args", ())[:1])
-    is_own = is_option or program == "" or (program == own and program not in _LAUNCHERS)
-    return bool(config.get("ExposedPorts")) and "command" not in container and is_own
+    if "command" in container or not config.get("ExposedPorts"):
+        return False
+    arguments = container.get("args") or [""]
+    program = posixpath.basename(arguments[0])
+    if not program or arguments[0].startswith("-"):  # the image's entrypoint gets only options
+        return True
+    own_command = config.get("Cmd") or [""]
+    return program == posixpath.basename(own_command[0]) and program not in _LAUNCHERS
 
 
 def _add_image_volumes(
@@ -194,8 +208,10 @@ def _add_image_volumes(
         if is_local:
             fill_from_image(template, volume)
         if "persistentVolumeClaim" in volume:
-            claims.append(volumes.claim(volume["name"]))
-            claims[-1]["metadata"] |= {key: value for key, value in obj["metadata"].items() if key == "namespace"}
+            claim = volumes.claim(volume["name"])
+            if "namespace" in obj["metadata"]:
+                claim["metadata"]["namespace"] = obj["metadata"]["namespace"]
+            claims.append(claim)
     return claims
 
 
@@ -208,7 +224,8 @@ def _place(
         pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": settings.gateway_names}]
     elif settings.gateway_names:
         yield f"ignoring extra_hosts {', '.join(settings.gateway_names)}: host-gateway needs a local cluster with root"
-    if node and node.is_rootless and settings.source and (user := _become_folder_owner(template, config)):
+    is_built_without_root = node is not None and node.is_rootless and bool(settings.source)
+    if is_built_without_root and (user := _become_folder_owner(template, config)):
         yield f"it runs as root instead of {user}: without root on this machine, only that is you in a bind mount"
 
 
@@ -248,12 +265,16 @@ def for_review(
 
     reviewed = []
     for obj in objects:
-        template = pod_template(obj) if any(obj is own for own in translation.objects) else None
-        if template and is_strict and _can_write_project(template):
+        is_own = any(obj is own for own in translation.objects)
+        template = pod_template(obj) if is_own else None
+        if not template or (is_strict and _can_write_project(template)):
             reviewed.append(obj)
-        elif template and any(map(is_exempt, pod_volumes := template["spec"].get("volumes", ()))):
-            pod = template["spec"] | {"volumes": [volume for volume in pod_volumes if not is_exempt(volume)]}
-            reviewed.append(obj | {"spec": obj["spec"] | {"template": template | {"spec": pod}}})
+            continue
+        pod_volumes = template["spec"].get("volumes", [])
+        kept = [volume for volume in pod_volumes if not is_exempt(volume)]
+        if kept == pod_volumes:
+            reviewed.append(obj)
         else:
-            reviewed.append(obj)
+            pod = template["spec"] | {"volumes": kept}
+            reviewed.append(obj | {"spec": obj["spec"] | {"template": template | {"spec": pod}}})
     return reviewed

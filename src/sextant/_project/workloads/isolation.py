@@ -45,7 +45,8 @@ def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact
             continue
         exclusions = [{"key": key, "operator": "NotIn", "values": strangers} for key in (_NAME_LABEL, ONE_OFF_LABEL)]
         peer: JSONObject = {"podSelector": {"matchExpressions": exclusions} if strangers else {}}
-        if not (is_exact and own.isdisjoint(shared)):
+        admits_other_namespaces = not is_exact or not own.isdisjoint(shared)
+        if admits_other_namespaces:
             peer["namespaceSelector"] = {}
         on_networks = ({"matchLabels": network_labels(document, [key])} for key in sorted(own))
         guests = [

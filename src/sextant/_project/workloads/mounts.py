@@ -208,8 +208,8 @@ class Mounter:
         if self._is_local:
             self._share(service, source, target, read_only=read_only)
         elif source.is_file() and source.stat().st_size <= MAX_FILE_BYTES:
-            name = f"{self._model.document['name']}-file-{os.path.relpath(source, self._boundary.root)}"
-            name = f"{volumes.object_name(name)}-{volumes.digest(name)}"
+            full_name = f"{self._model.document['name']}-file-{os.path.relpath(source, self._boundary.root)}"
+            name = f"{volumes.object_name(full_name)}-{volumes.digest(full_name)}"
             self._mount_content(service, _secret(name, self._read(source)), source, target, rules.mode_of(source))
             service.warn(f"{target} is a read-only copy of {source}, as bind mounts need the local cluster", "volumes")
         else:

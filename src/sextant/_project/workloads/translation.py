@@ -191,21 +191,24 @@ class _Translator:
 
     def _take_sources(self, services: Mapping[str, Service]) -> None:
         """Give each built service its source. Those that agree in their build and bind mounts share one."""
-        sources: list[tuple[object, str]] = []
+        builds: list[tuple[object, str]] = []
         by_image = {}
-        for service in (service for service in services.values() if "build" in service.unread):
+        for service in services.values():
+            if "build" not in service.unread:
+                continue
             source = take_source(service, self._boundary, self._model)
             binds = [mount.entry for mount in service.model.get("HostConfig.Mounts", ()) if mount.get("Type") == "bind"]
             identity = replace(source, name=""), binds
-            service.source = next((name for other, name in sources if other == identity), service.name)
+            service.source = next((name for other, name in builds if other == identity), service.name)
             if service.source == service.name:
-                sources.append((identity, service.name))
+                builds.append((identity, service.name))
                 self._result.sources.append(source)
             if image := service.take("image"):
                 by_image[image.removesuffix(":latest")] = service.source
             by_image.setdefault(f"{self._model.document['name']}-{service.key}", service.source)
         for service in services.values():
-            service.source = service.source or by_image.get(service.unread["image"].removesuffix(":latest"), "")
+            if not service.source:  # it may run the image that another service builds
+                service.source = by_image.get(service.unread["image"].removesuffix(":latest"), "")
 
     def _with_bind_mounts(self, source: Source, services: Mapping[str, Service]) -> Source:
         """Add the bind mounts of the source's own service and, without a target, what other containers write in it."""
@@ -232,9 +235,8 @@ class _Translator:
         if ports.listed and not keeps_running:
             service.warn("ignoring ports and expose, as it does not keep running", "ports", "expose")
             ports = network.Ports({}, ())
-        service.template = workloads.generate_workload(service.name, _probed_port(service, ports))[0]["spec"][
-            "template"
-        ]
+        deployment = workloads.generate_workload(service.name, _probed_port(service, ports))[0]
+        service.template = deployment["spec"]["template"]
         service.container["image"] = service.source or image
         describe_process(service, is_local=self._is_local)
         gateway_names = network.take_host_settings(service, is_single=replicas == 1)

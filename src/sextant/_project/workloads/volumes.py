@@ -23,7 +23,10 @@ def add_mount(template: JSONObject, volume: JSONObject, target: str, *, sub_path
     if volume not in volumes:
         volumes.append(volume)
     mount: JSONObject = {"name": volume["name"], "mountPath": target}
-    mount |= ({"subPath": sub_path} if sub_path else {}) | ({"readOnly": True} if read_only else {})
+    if sub_path:
+        mount["subPath"] = sub_path
+    if read_only:
+        mount["readOnly"] = True
     others = (other for other in container.get("volumeMounts", ()) if other["mountPath"] != target)
     container["volumeMounts"] = [*others, mount]
 

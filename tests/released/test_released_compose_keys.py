@@ -1,0 +1,53 @@
+"""Each key of a Compose file gives the container and pod that the last release made, so an upgrade recreates none."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.docker.compose import generator
+
+pytestmark = [pytest.mark.slow, pytest.mark.uncompiled]
+
+PRINT_PODS = """
+import json, pathlib
+from sextant.dev.compose.translation import translate_model
+from sextant.dev.composefile.loading import load_model
+
+model = load_model([pathlib.Path("compose.yaml")], {})
+pods = {}
+for mode, options in {"dev": {}, "compose": {"is_exact": True}, "remote": {"is_local": False}}.items():
+    for obj in translate_model(model, **options).objects:
+        if obj["kind"] in ("Deployment", "Job"):
+            pods[f"{mode} {obj['metadata']['name']}"] = obj["spec"]["template"]
+print(json.dumps(pods))
+"""
+
+
+@pytest.fixture(params=[1, 2, 3])
+def outputs(request, last_release, tmp_path):
+    """A function that runs Python in a generated project, first with the last release and then with this tree."""
+    folder = tmp_path / "shop"
+    generator.write_project(folder, generator.generate(request.param))
+    environment = os.environ | {"SEXTANT_DATA_DIR": str(tmp_path / "data")}
+
+    def run(*arguments):
+        trees = ({"PYTHONPATH": str(last_release / "src")}, {})
+        command = [sys.executable, *arguments]
+        return [subprocess.check_output(command, cwd=folder, env=environment | tree, text=True) for tree in trees]
+
+    return run
+
+
+def test_containers_have_the_hashes_of_the_last_release(outputs):
+    released, present = outputs("-m", "sextant", "compose", "config", "--hash", "*")
+    assert "s_0 " in released
+    assert present.splitlines() == released.splitlines()
+
+
+def test_workloads_have_the_pods_of_the_last_release(outputs):
+    released, present = map(json.loads, outputs("-c", PRINT_PODS))
+    assert "compose s-0" in released
+    assert present == released
