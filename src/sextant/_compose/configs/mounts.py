@@ -15,7 +15,7 @@ from sextant._docker.model.resources import nonzero
 from sextant._project.containers import mount_rules as rules
 from sextant._project.containers.model import lookup
 from sextant._project.sources.boundary import OutsideProjectError
-from sextant._project.workloads.volumes import object_name
+from sextant.api._claim_names import object_name
 from sextant.api._project_names import EXTERNAL_ANNOTATION, HOME_LABEL, PROJECT_LABEL, VOLUME_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
 

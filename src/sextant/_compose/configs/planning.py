@@ -18,9 +18,9 @@ from sextant._compose.configs.process import plan_process
 from sextant._compose.configs.security import plan_security
 from sextant._compose.definition import Definition
 from sextant._project.containers.mount_rules import refuse_missing
+from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
-from sextant._project.workloads.isolation import network_labels, shared_keys
-from sextant._project.workloads.volumes import object_name
+from sextant.api._claim_names import object_name
 from sextant.api._project_names import PROJECT_LABEL, resource_name
 
 

@@ -1,9 +1,11 @@
-"""The isolation that a service may ask for, and that neither its containers nor its workloads can have."""
+"""What isolates a service under either backend: the labels of its networks, and the protections that Sextant lacks."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from sextant.api._claim_names import object_name
+from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
 from sextant.foundation.jsonio import JSONMapping
 
 _WITHOUT_SANDBOX = {
@@ -15,6 +17,21 @@ _WITHOUT_SANDBOX = {
 _ICC = "com.docker.network.bridge.enable_icc"
 _SELINUX = Path("/sys/fs/selinux/enforce")
 _APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
+
+
+def shared_keys(document: JSONMapping, section: str) -> set[str]:
+    """Return the ``networks`` or ``volumes`` that other projects may use too: external ones, and those with a name."""
+    return {
+        key
+        for key, definition in document.get(section, {}).items()
+        if definition.get("external") or definition.get("name") not in (None, f"{document['name']}_{key}")
+    }
+
+
+def network_labels(document: JSONMapping, keys: Iterable[str], value: str = SHARED_NETWORK) -> dict[str, str]:
+    """Return the labels of the networks ``keys``. Another project can join any of them as an external one."""
+    names = (document["networks"][key]["name"] for key in keys)
+    return {NETWORK_LABEL + object_name(name): value for name in names}
 
 
 def split_security_option(text: str) -> tuple[str, str]:

@@ -9,29 +9,15 @@ from collections.abc import Iterable, Iterator
 
 from sextant._project.containers import protections
 from sextant._project.containers.model import Fields, translate_service
+from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import ONE_OFF_LABEL, resource_name
-from sextant.api.docker_annotations import BEST_EFFORT, NETWORK_LABEL, SHARED_NETWORK
+from sextant.api.docker_annotations import BEST_EFFORT
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 INTERNAL_LABELS = {"sextant.dev/internal": "true"}
 """On the pods of a workload whose networks are all ``internal``."""
 _NAME_LABEL = "app.kubernetes.io/name"
-
-
-def shared_keys(document: JSONMapping, section: str) -> set[str]:
-    """Return the ``networks`` or ``volumes`` that other projects may use too: external ones, and those with a name."""
-    return {
-        key
-        for key, definition in document.get(section, {}).items()
-        if definition.get("external") or definition.get("name") not in (None, f"{document['name']}_{key}")
-    }
-
-
-def network_labels(document: JSONMapping, keys: Iterable[str], value: str = SHARED_NETWORK) -> dict[str, str]:
-    """Return the labels of the networks ``keys``. Another project can join any of them as an external one."""
-    names = (document["networks"][key]["name"] for key in keys)
-    return {NETWORK_LABEL + object_name(name): value for name in names}
 
 
 def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact: bool = True) -> Iterator[JSONObject]:

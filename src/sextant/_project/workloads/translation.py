@@ -15,6 +15,7 @@ from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
 from sextant._project.containers.model import ENDPOINTS
+from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
@@ -22,14 +23,7 @@ from sextant._project.sources.project import FRONT_ENDS, Source, resource_name
 from sextant._project.workloads import docker_view, lifecycle, network, volumes
 from sextant._project.workloads.builds import take_source
 from sextant._project.workloads.health import add_health_probes, take_healthcheck
-from sextant._project.workloads.isolation import (
-    internal_policy,
-    is_internal,
-    network_labels,
-    network_policies,
-    refusal_of_workload,
-    shared_keys,
-)
+from sextant._project.workloads.isolation import internal_policy, is_internal, network_policies, refusal_of_workload
 from sextant._project.workloads.mounts import MissingMount, Mounter
 from sextant._project.workloads.process import describe_process
 from sextant._project.workloads.service import Service, take_keys_without_work, unread_keys

@@ -17,8 +17,9 @@ from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Project
 from sextant._compose.workloads.one_offs import NAME_LABEL
 from sextant._compose.workloads.session import Session
+from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.deploying.networks import join_networks, leave_other_networks
-from sextant._project.workloads.isolation import network_labels, network_policies, shared_keys
+from sextant._project.workloads.isolation import network_policies
 from sextant.api import _facades, _projects
 from sextant.api._containers import DROPPED_ANNOTATION, FACADE_LABEL, is_facade
 from sextant.api._projects import FIELD_MANAGER, PROJECT_LABEL, resource_name
