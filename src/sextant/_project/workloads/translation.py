@@ -129,11 +129,11 @@ class _Translator:
         self._result = Translation(name=model.document["name"], files=files, is_exact=is_exact)
         self._mounter = Mounter(model, boundary, self._result.warnings, is_local=is_local)
         self._result.external_claims = self._mounter.external_claims
-        self._has_docker_view = False
+        self._declared = sorted(map(self._service, model.document["services"]), key=_main_first)
+        self._has_docker_view = is_local and docker_view.is_wanted(self._declared, boundary)
 
     def run(self) -> Translation:
         result, services = self._result, self._services()
-        self._has_docker_view = self._is_local and docker_view.is_wanted(services.values(), self._boundary)
         self._take_sources(services)
         aliases = network.take_aliases(services, is_local=self._is_local)
         for key, service in services.items():
@@ -163,25 +163,28 @@ class _Translator:
                 hint = ": the cluster chooses the addresses, so call services by name" if ignored.get("ipam") else ""
                 self._result.warnings.append(ComposeWarning(f"network {key}: ignoring {', '.join(keys)}{hint}"))
 
+    def _service(self, key: str) -> Service:
+        entries = self._model.document["services"]
+        dependencies = (entry.get("depends_on", {}) for entry in entries.values())
+        awaited = frozenset(needs[key]["condition"] for needs in dependencies if key in needs)
+        unread = copy.deepcopy(entries[key])
+        result = self._result
+        return Service(key, resource_name(key), unread, result.warnings, awaited=awaited, is_exact=result.is_exact)
+
     def _services(self) -> dict[str, Service]:
         """Return the services that run, by key. The one that a browser should open comes first."""
-        entries, warnings = self._model.document["services"], self._result.warnings
+        warnings = self._result.warnings
         for key, profiles in self._model.inactive_services.items():
             warnings.append(ComposeWarning(f"service {key} is left out: --profile {next(iter(profiles), '*')} adds it"))
-        dependencies = [pair for entry in entries.values() for pair in entry.get("depends_on", {}).items()]
         services: dict[str, Service] = {}
-        for key, entry in entries.items():
-            if "provider" in entry:
-                warnings.append(ComposeWarning(f"service {key} is left out, as it has a provider"))
-                continue
-            name = resource_name(key)
-            if any(other.name == name for other in services.values()):
-                raise DevError(f"two services would both be called {name}: rename one")
-            awaited = frozenset(dependency["condition"] for target, dependency in dependencies if target == key)
-            services[key] = Service(
-                key, name, copy.deepcopy(entry), warnings, awaited=awaited, is_exact=self._result.is_exact
-            )
-        return {service.key: service for service in sorted(services.values(), key=_main_first)}
+        for service in self._declared:
+            if "provider" in service.unread:
+                warnings.append(ComposeWarning(f"service {service.key} is left out, as it has a provider"))
+            elif any(other.name == service.name for other in services.values()):
+                raise DevError(f"two services would both be called {service.name}: rename one")
+            else:
+                services[service.key] = service
+        return services
 
     def _take_sources(self, services: Mapping[str, Service]) -> None:
         """Give each built service its source. Those that agree in their build and bind mounts share one."""
