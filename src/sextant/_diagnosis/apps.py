@@ -199,7 +199,7 @@ class App:
     @property
     def has_hidden_variables(self) -> bool:
         """Whether ``variables`` may lack some, such as those from Secrets."""
-        return any(not used.place.startswith("volume") for used in references(self.container.pod))
+        return any(not used.volume for used in references(self.container.pod))
 
     @cached_property
     def hosts(self) -> set[str]:

@@ -60,9 +60,21 @@ _LOOKUP_FAILURES = [
     )
 ]
 LOOPBACK = ("localhost", "127.0.0.1")
-_PROBE = "the readiness probe"
 _MAX_TEXT = 1 << 16
 _MAX_CALLS = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The setting that has an address. ``place`` names it for the reader, as in "variable DB of container app"."""
+
+    place: str = ""
+    variable: str = ""
+    is_probe: bool = False
+    is_init_command: bool = False
+
+
+_NO_SETTING = Origin()
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +98,7 @@ class Call:
     is_unreached: bool = False
     flow: Flow | None = None
     """The node's record of its failure, if that matters. Where flows are recorded, all other calls are tentative."""
+    origin: Origin = _NO_SETTING
 
     @property
     def pod(self) -> JSONObject:
@@ -93,7 +106,7 @@ class Call:
 
     @property
     def is_probe(self) -> bool:
-        return self.evidence.text.startswith(_PROBE)
+        return self.origin.is_probe
 
     @property
     def affected(self) -> tuple[ObjectRef, ...]:
@@ -106,12 +119,13 @@ def calls(snapshot: Snapshot) -> list[Call]:
     found: list[Call] = []
     for pods in snapshot.derived(replica_groups):
         own: dict[tuple[str, int | None], Call] = {}
-        for host, port, evidence, is_tentative in _addresses(snapshot, pods[0]):
+        for host, port, evidence, origin, is_tentative in _addresses(snapshot, pods[0]):
             if "_" in host and evidence.source != "log" and PROJECT_LABEL not in meta.labels(pods[0]):
                 continue  # only Compose has such host names
             if len(own) < _MAX_CALLS and (port or all(known != host for known, _ in own)):
                 service, member = resolver.resolve(host, meta.namespace(pods[0]))
-                own.setdefault((host, port), Call(tuple(pods), host, port, service, evidence, member, is_tentative))
+                call = Call(tuple(pods), host, port, service, evidence, member, is_tentative, origin=origin)
+                own.setdefault((host, port), call)
         is_unreached = bool(own) and crashes_otherwise(snapshot, pods[0])
         inferred = [replace(call, is_unreached=is_unreached) for call in own.values()]
         found += _with_flows(snapshot, pods, inferred)
@@ -299,7 +313,7 @@ def command_line(container: Container) -> str:
 
 def mounted_files(snapshot: Snapshot, pod: JSONObject) -> Iterator[tuple[ObjectRef, str]]:
     """Yield the text of each file that the pod mounts from a ConfigMap."""
-    volumes = (reference.target for reference in references(pod) if reference.place.startswith("volume"))
+    volumes = (reference.target for reference in references(pod) if reference.volume)
     for target in dict.fromkeys(volumes):
         if target.kind == "ConfigMap" and target.name != "kube-root-ca.crt":
             yield from ((target, text) for text in ((snapshot.find(target) or {}).get("data") or {}).values())
@@ -394,8 +408,8 @@ def _script_addresses(script: str) -> Iterator[tuple[str, int | None]]:
     yield from fetched_hosts(script)
 
 
-def _addresses(snapshot: Snapshot, pod: JSONObject) -> Iterator[tuple[str, int | None, Evidence, bool]]:
-    """Yield host, port, evidence and whether the address is tentative. No evidence quotes a URL's password."""
+def _addresses(snapshot: Snapshot, pod: JSONObject) -> Iterator[tuple[str, int | None, Evidence, Origin, bool]]:
+    """Yield host, port, evidence, origin and whether the address is tentative. No evidence quotes a URL's password."""
     ref = ObjectRef.of(pod)
 
     def cite(place: str, host: str, port: int | None, source: ObjectRef = ref, container: str = "") -> Evidence:
@@ -404,24 +418,26 @@ def _addresses(snapshot: Snapshot, pod: JSONObject) -> Iterator[tuple[str, int |
     for container in containers(pod):
         values = environment(snapshot, container)
         probe = (container.probe("readiness").get("exec") or {}).get("command") or ()
-        places = {
-            **{f"variable {name}": _variable_addresses(name, values) for name in values},
-            "a command": _script_addresses(_expand(command_line(container), values)),
-            _PROBE: _script_addresses(_expand(" ".join(probe), values)),
-        }
-        for place, found in places.items():
+        title = container.title
+        settings = {Origin(f"variable {name} of {title}", name): _variable_addresses(name, values) for name in values}
+        command = Origin(f"a command of {title}", is_init_command=container.is_init)
+        settings[command] = _script_addresses(_expand(command_line(container), values))
+        readiness = Origin(f"the readiness probe of {title}", is_probe=True)
+        settings[readiness] = _script_addresses(_expand(" ".join(probe), values))
+        for origin, found in settings.items():
             for host, port in found:
-                yield host, port, cite(f"{place} of {container.title}", host, port, ref, container.name), False
+                yield host, port, cite(origin.place, host, port, ref, container.name), origin, False
     for tail in () if is_recorded(snapshot, pod) else snapshot.logs_of(pod):
         for line in tail.matching(NETWORK_FAILURE):
             for host, _ in _scan(line, *_LOOKUP_FAILURES):
                 if not re.search(r"\.svc\..+\.(svc\.)?cluster\.local$|^[^.]+\.(svc\.)?cluster\.local$", host):
-                    yield host, None, quote_log(tail, line)[0], False  # not a name from the resolver's search list
+                    yield host, None, quote_log(tail, line)[0], _NO_SETTING, False  # not from the search list
             for host, port in _scan(line, _URL, _HOST_PORT, _REMOTE_HOST):
-                yield host, port, quote_log(tail, line)[0], True
+                yield host, port, quote_log(tail, line)[0], _NO_SETTING, True
     for container in containers(pod):
         for host, port in _scan(command_line(container), _HOST_PORT):
-            yield host, port, cite(f"an argument of {container.title}", host, port), True
+            origin = Origin(f"an argument of {container.title}")
+            yield host, port, cite(origin.place, host, port), origin, True
     for source, text in mounted_files(snapshot, pod):
         for host, port in (*_scan(text, _HOST_PORT), *_script_addresses(text[:_MAX_TEXT])):
-            yield host, port, cite(str(source), host, port, source), True
+            yield host, port, cite(str(source), host, port, source), Origin(str(source)), True

@@ -265,7 +265,7 @@ class _Reader:
         rejected = (tail.pod for tail in snapshot.logs if tail.matching(REJECTED_LOGIN))
         used = (used.target for pod in filter(None, map(snapshot.find, rejected)) for used in references(pod))
         pods = self._samples(snapshot) if of_all else []
-        variables = (one.target for pod in pods for one in references(pod) if not one.place.startswith("volume"))
+        variables = (one.target for pod in pods for one in references(pod) if not one.volume)
         await self._get_configuration({ref for ref in (*used, *variables) if ref.kind == "Secret" and ref.name})
 
     async def check_ports(self, snapshot: Snapshot, ports: list[tuple[JSONObject, int]]) -> None:

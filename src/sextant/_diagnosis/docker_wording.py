@@ -7,7 +7,7 @@ from sextant._diagnosis.apps import App, owners
 from sextant._diagnosis.causes.images import unbuilt_folder, unbuilt_image
 from sextant._diagnosis.causes.states import STAY_IN_FOREGROUND
 from sextant._diagnosis.causes.variables import sample_advice
-from sextant._diagnosis.findings import Evidence, Finding
+from sextant._diagnosis.findings import Code, Evidence, Finding
 from sextant._diagnosis.rules.container_start import UNHIDE
 from sextant._diagnosis.rules.crash import FINISHES
 from sextant._diagnosis.signatures import SIGNATURES
@@ -70,7 +70,6 @@ _CHANGED_FIELDS = (
     (r'(?m)(?<=^[-+~] )data(?:\.([\w-]+)|\["(environment\.[^"]+)"\])', r"\1\2"),
 )
 _OBJECT = re.compile(r"(?<![\w/])(?:(?:deployment|job|service)/|pod |(?<=of )container |^container )([a-z][a-z0-9-]*)")
-_KUBERNETES_ONLY = "is probably not expanded: Kubernetes"
 
 
 def translated(snapshot: Snapshot, finding: Finding) -> Finding:
@@ -78,7 +77,7 @@ def translated(snapshot: Snapshot, finding: Finding) -> Finding:
     if not (app := known.get(finding.object)):
         return replace(finding, compose_rule="")
     affected = dict.fromkeys(str(known[ref]) for ref in finding.affected if known.get(ref, app) is not app)
-    evidence = (one for one in finding.evidence if _KUBERNETES_ONLY not in one.text)
+    evidence = (one for one in finding.evidence if one.code is not Code.NOT_EXPANDED_BY_KUBERNETES)
     cause, colon, quote = finding.cause.partition(": ")
     return replace(
         finding,

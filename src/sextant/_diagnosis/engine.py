@@ -20,7 +20,7 @@ from sextant._diagnosis.rule import Rule, Trait
 from sextant._diagnosis.rules import logged_error, scheduling
 from sextant._diagnosis.services import backends, routes, selected_workloads
 from sextant._diagnosis.snapshot import Snapshot, group
-from sextant._diagnosis.suspicions import suspicions, unsaved_data
+from sextant._diagnosis.suspicions import suspect_settings, unsaved_data
 from sextant._diagnosis.urls import URL, follow
 from sextant.foundation.errors import one_sentence
 
@@ -316,7 +316,7 @@ def _suspicious_spec(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]
     if not pod:
         return
     shown = {evidence.text for evidence in finding.evidence}
-    yield from (Evidence("spec", text) for text in suspicions(snapshot, pod) if text not in shown)
+    yield from (hint for hint in suspect_settings(snapshot, pod) if hint.text not in shown)
     yield from (one for one in snapshot.derived(circumstances).get(finding.object, ()) if one.text not in shown)
     services = filter(None, map(snapshot.find, called_services(snapshot, pod)))
     servers = [server for service in services for server in backends(snapshot, service)[:1]]

@@ -1,14 +1,37 @@
 """The results of a diagnosis. All are frozen dataclasses that ``orjson.dumps`` encodes as they are."""
 
-from dataclasses import dataclass
-from typing import Literal
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import Literal, Self
 
 from sextant.api._workloads.references import CORE_KINDS, ObjectRef
 
-__all__ = ["CORE_KINDS", "Evidence", "Finding", "ObjectRef", "Severity", "Source"]
+__all__ = ["CORE_KINDS", "Code", "Evidence", "Finding", "ObjectRef", "Severity", "Source"]
 
 Severity = Literal["error", "warning", "info"]
 Source = Literal["spec", "status", "event", "log", "connection", "alert", "span", "change", "metric"]
+
+
+class Code(Enum):
+    """Marks a finding or a piece of evidence that other code must recognize, so that none has to read its text.
+
+    Codes are internal: JSON leaves out the field that holds one, because its name starts with an underscore.
+    """
+
+    # findings
+    BROKEN_REFERENCE = auto()
+    """A route, a Gateway or a webhook names an object that is missing, or a Service without a ready pod."""
+    NEEDS_METRICS = auto()
+    """An autoscaler is blocked or at its limit, which only a cluster with real metrics can tell."""
+    UNSCHEDULABLE = auto()
+    WRONG_TARGET_PORT = auto()
+    # evidence
+    HIDDEN_BY_MOUNT = auto()
+    IN_OTHER_NAMESPACE = auto()
+    NOT_EXPANDED_BY_KUBERNETES = auto()
+    SERVICE_LINK = auto()
+    TRAILING_NEWLINE = auto()
+    UNSHARED_FILES = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +47,14 @@ class Evidence:
     container: str = ""
     previous: bool = False
     trace_id: str = ""
+    _code: Code | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def code(self) -> Code | None:
+        return self._code
+
+    def coded(self, code: Code | None) -> Self:
+        return replace(self, _code=code)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,3 +88,11 @@ class Finding:
     project: str = ""
     affected_services: tuple[str, ...] = ()
     compose_rule: str = ""
+    _code: Code | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def code(self) -> Code | None:
+        return self._code
+
+    def coded(self, code: Code | None) -> Self:
+        return replace(self, _code=code)

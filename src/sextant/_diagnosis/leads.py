@@ -31,7 +31,7 @@ from sextant._diagnosis.rules.failures import failures
 from sextant._diagnosis.rules.probe import throttling
 from sextant._diagnosis.services import backend_samples, backends, ingress_controllers
 from sextant._diagnosis.snapshot import Snapshot, group
-from sextant._diagnosis.suspicions import stray_characters, suspicions
+from sextant._diagnosis.suspicions import stray_characters, suspect_settings
 from sextant._diagnosis.wording import ago, listing
 from sextant.foundation.jsonio import JSONObject
 
@@ -55,7 +55,7 @@ def leads(snapshot: Snapshot, *, is_brief: bool = False) -> Iterator[Finding]:
     for rule, check in _COMPOSE_NOTES.items():
         yield from (replace(note, rule=f"compose-{rule}", compose_rule=f"compose-{rule}") for note in check(snapshot))
     for pod, *_ in snapshot.derived(replica_groups):
-        yield from (_note(snapshot, pod, "spec", text) for text in suspicions(snapshot, pod))
+        yield from (_note(snapshot, pod, "spec", hint.text) for hint in suspect_settings(snapshot, pod))
     yield from _restarts(snapshot, is_brief=is_brief)
     yield from (note for note in _closed_ports(snapshot) if not (is_brief and _is_spare_port(snapshot, note)))
     yield from _missing_services(snapshot)

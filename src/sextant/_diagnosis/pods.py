@@ -93,12 +93,18 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A pod's required reference to a Secret, ConfigMap or claim. ``place`` says where in the spec it is."""
+    """A pod's required reference to a Secret, ConfigMap or claim. ``place`` tells the reader where in the spec it is.
+
+    It is in a ``volume``, or else in a ``container``: in one ``variable``, or in envFrom if that is empty.
+    """
 
     target: ObjectRef
     place: str
     key: str = ""
     is_optional: bool = False
+    volume: str = ""
+    container: str = ""
+    variable: str = ""
 
 
 def status_of(obj: JSONObject) -> JSONObject:
@@ -287,29 +293,34 @@ def references(pod: JSONObject) -> Iterator[Reference]:
     """Yield the pod's references to Secrets, ConfigMaps and claims, one for each key that it names."""
     namespace = meta.namespace(pod)
 
-    def refer(kind: str, source: JSONObject | None, place: str) -> Iterator[Reference]:
+    def refer(kind: str, source: JSONObject | None, place: str, **names: str) -> Iterator[Reference]:
         if source:
             name = source.get("name") or source.get("secretName") or source.get("claimName") or ""
             for key in [item["key"] for item in source.get("items") or ()] or [source.get("key", "")]:
-                yield Reference(ObjectRef(kind, namespace, name), place, key, bool(source.get("optional")))
+                yield Reference(ObjectRef(kind, namespace, name), place, key, bool(source.get("optional")), **names)
 
     for volume in pod["spec"].get("volumes") or ():
-        place = f"volume {volume['name']}"
-        yield from refer("PersistentVolumeClaim", volume.get("persistentVolumeClaim"), place)
+        in_volume = {"place": f"volume {volume['name']}", "volume": volume["name"]}
+        yield from refer("PersistentVolumeClaim", volume.get("persistentVolumeClaim"), **in_volume)
         if "ephemeral" in volume:
             claim = ObjectRef("PersistentVolumeClaim", namespace, f"{meta.name(pod)}-{volume['name']}")
-            yield Reference(claim, place, is_optional=True)
+            yield Reference(claim, is_optional=True, **in_volume)
         for source in (volume, *((volume.get("projected") or {}).get("sources") or ())):
-            yield from refer("Secret", source.get("secret"), place)
-            yield from refer("ConfigMap", source.get("configMap"), place)
+            yield from refer("Secret", source.get("secret"), **in_volume)
+            yield from refer("ConfigMap", source.get("configMap"), **in_volume)
     for container in containers(pod):
         for variable in container.spec.get("env") or ():
             source, place = variable.get("valueFrom") or {}, f"variable {variable['name']} of {container.title}"
-            yield from refer("Secret", source.get("secretKeyRef"), place)
-            yield from refer("ConfigMap", source.get("configMapKeyRef"), place)
+            yield from refer(
+                "Secret", source.get("secretKeyRef"), place, container=container.name, variable=variable["name"]
+            )
+            yield from refer(
+                "ConfigMap", source.get("configMapKeyRef"), place, container=container.name, variable=variable["name"]
+            )
         for source in container.spec.get("envFrom") or ():
-            yield from refer("Secret", source.get("secretRef"), f"envFrom of {container.title}")
-            yield from refer("ConfigMap", source.get("configMapRef"), f"envFrom of {container.title}")
+            place = f"envFrom of {container.title}"
+            yield from refer("Secret", source.get("secretRef"), place, container=container.name)
+            yield from refer("ConfigMap", source.get("configMapRef"), place, container=container.name)
 
 
 def pull_secrets(pod: JSONObject) -> list[ObjectRef]:

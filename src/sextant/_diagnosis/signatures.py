@@ -58,6 +58,13 @@ def _signature(name: str, pattern: str, remedy: str, *, warns_while_running: boo
 NO_SERVICE_LINKS = (
     "Set enableServiceLinks: false, or set the variable in env: each Service adds a variable NAME_PORT=tcp://…."
 )
+PROXY_LOOKUP_FAILURE = _signature(
+    "network",
+    r"could not be resolved \(|while resolving, resolver|no resolver defined",
+    "The proxy cannot look that name up. Its resolver must be the cluster's DNS server, as in /etc/resolv.conf, "
+    "and the name a Service's full one, NAME.NAMESPACE.svc.cluster.local: nginx applies no search domains.",
+    warns_while_running=False,
+)
 SIGNATURES = (
     _signature(
         "architecture", r"exec format error", "Build the image for the node's CPU, or give the script a #! line."
@@ -251,13 +258,7 @@ SIGNATURES = (
         r"against a read.only (replica|slave)|in a read-only transaction|NotWritablePrimary|--read-only option",
         "Send writes to the primary: the address that it uses leads to a replica, at least at times.",
     ),
-    _signature(
-        "network",
-        r"could not be resolved \(|while resolving, resolver|no resolver defined",
-        "The proxy cannot look that name up. Its resolver must be the cluster's DNS server, as in /etc/resolv.conf, "
-        "and the name a Service's full one, NAME.NAMESPACE.svc.cluster.local: nginx applies no search domains.",
-        warns_while_running=False,
-    ),
+    PROXY_LOOKUP_FAILURE,
     Signature(
         "network",
         LOOKUP_FAILURE,

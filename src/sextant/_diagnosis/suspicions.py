@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, ObjectRef
 from sextant._diagnosis.known_images import POSTGRES, known_image
 from sextant._diagnosis.pods import Container, containers, references, status_of, volume_files, workload
 from sextant._diagnosis.snapshot import Snapshot
@@ -43,7 +43,7 @@ def stray_characters(value: bytes) -> str:
     return '"' if re.fullmatch(rb"""(["'])[^"']+\1""", value) else ""
 
 
-def suspicions(snapshot: Snapshot, pod: JSONObject) -> list[str]:
+def suspect_settings(snapshot: Snapshot, pod: JSONObject) -> list[Evidence]:
     """Describe the pod's odd variables, mounts and storage. No value is quoted."""
     hidden = (
         f"volume {mount['name']} is mounted at {mount['mountPath']}, and hides the image's own files there"
@@ -51,24 +51,27 @@ def suspicions(snapshot: Snapshot, pod: JSONObject) -> list[str]:
         for mount in container.mounts
         if posixpath.normpath(mount["mountPath"]) in _PROGRAM_FOLDERS
     )
-    variables = (*stray_values(snapshot, pod), *_odd_variables(pod), *absent_options(snapshot, pod))
-    return list(dict.fromkeys([*variables, *hidden, *_unread_files(snapshot, pod), *unsaved_data(snapshot, pod)]))
+    found = [*values_with_stray_characters(snapshot, pod), *_odd_variables(pod)]
+    others = (*absent_options(snapshot, pod), *hidden, *_unread_files(snapshot, pod), *unsaved_data(snapshot, pod))
+    found += (Evidence("spec", text) for text in others)
+    return list(dict.fromkeys(found))
 
 
-def _odd_variables(pod: JSONObject) -> Iterator[str]:
+def _odd_variables(pod: JSONObject) -> Iterator[Evidence]:
     for container in containers(pod):
         names: list[str] = []
         lists = (one.get("value", "") for one in container.spec.get("env") or () if one["name"] == EXTENDED_VARIABLES)
         extended = ",".join(lists).split(",")  # injected instrumentation adds to the image's values of these
         for variable in container.spec.get("env") or ():
             if variable["name"] in names:
-                yield f"variable {variable['name']} is set twice in env, and the last value counts"
+                yield Evidence("spec", f"variable {variable['name']} is set twice in env, and the last value counts")
             for text in _REFERENCE.findall(variable.get("value") or "")[:1]:
                 if text.startswith("${") or not (text[2:-1] in (*names, *extended) or container.spec.get("envFrom")):
-                    yield (
+                    hint = (
                         f"{text} in variable {variable['name']} is probably not expanded: Kubernetes expands only "
                         "$(NAME), of a variable that is defined before it"
                     )
+                    yield Evidence("spec", hint).coded(Code.NOT_EXPANDED_BY_KUBERNETES)
             names.append(variable["name"])
 
 
@@ -92,14 +95,15 @@ def _unread_files(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
             yield f"only *{endings[0]} files are usually read from {mount['mountPath']}, which has {listing(files)}"
 
 
-def stray_values(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
+def values_with_stray_characters(snapshot: Snapshot, pod: JSONObject) -> Iterator[Evidence]:
     """Describe the Secrets' and ConfigMaps' values that become variables with stray characters around them."""
     for used in references(pod):
-        if not used.place.startswith("volume"):
+        if not used.volume:
             for key, value in ((snapshot.find(used.target) or {}).get("data") or {}).items():
                 mark = value if used.target.kind == "Secret" else stray_characters(value.encode())
                 if mark in _STRAY and used.key in ("", key):
-                    yield f"the value of {key} in {used.target} {_STRAY[mark]}"
+                    hint = Evidence("spec", f"the value of {key} in {used.target} {_STRAY[mark]}")
+                    yield hint.coded(Code.TRAILING_NEWLINE) if mark == "\n" else hint
 
 
 def unsaved_data(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:

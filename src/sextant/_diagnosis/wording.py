@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 from itertools import islice
 
-from sextant._diagnosis.findings import Evidence, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant.apimachinery import meta
 from sextant.foundation._secrets import mask_continuations, mask_secrets
@@ -71,12 +71,13 @@ def namesakes(snapshot: Snapshot, missing: ObjectRef) -> list[str]:
 
 def near_misses(snapshot: Snapshot, missing: ObjectRef) -> tuple[Evidence, ...]:
     """Describe the objects that may have been meant by a reference to ``missing``."""
-    kind, hints = missing.kind, []
+    kind = missing.kind
     if similar := closest(missing.name, map(meta.name, snapshot.in_namespace(kind, missing.namespace))):
-        hints.append(f"there is a {kind} named {similar}")
-    elif others := namesakes(snapshot, missing):
-        hints.append(f"a {kind} {missing.name} exists in another namespace: {listing(others, 3)}")
-    return tuple(Evidence("spec", hint) for hint in hints)
+        return (Evidence("spec", f"there is a {kind} named {similar}"),)
+    if others := namesakes(snapshot, missing):
+        text = f"a {kind} {missing.name} exists in another namespace: {listing(others, 3)}"
+        return (Evidence("spec", text).coded(Code.IN_OTHER_NAMESPACE),)
+    return ()
 
 
 def from_event(event: JSONObject) -> Evidence:
@@ -87,6 +88,12 @@ def from_event(event: JSONObject) -> Evidence:
 def from_condition(obj: JSONObject, found: JSONObject) -> Evidence:
     parts = (f"{found['type']}={found['status']}", found.get("reason"), found.get("message"))
     return Evidence("status", shorten(": ".join(filter(None, parts)), 600), ObjectRef.of(obj))
+
+
+def coded_as_reported(finding: Finding, report: JSONObject) -> Finding:
+    """Mark a finding as a broken reference if the controller's own message, in an event or a condition, says so."""
+    is_broken = any(words in report.get("message", "") for words in ("not exist", "no ready"))
+    return finding.coded(Code.BROKEN_REFERENCE) if is_broken else finding
 
 
 def _namespaces_by_name(snapshot: Snapshot) -> dict[tuple[str, str], list[str]]:

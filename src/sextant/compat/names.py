@@ -8,6 +8,8 @@ RENAMED: dict[str, str] = {
     "sextant._diagnosis.calls:LOOKUP_FAILURE": "sextant._diagnosis.network_errors:LOOKUP_FAILURE",
     "sextant._diagnosis.changes:recent_changes": "sextant.compat._diagnosis:recent_changes",
     "sextant._diagnosis.pods:template_of": "sextant.api._workloads.templates:template_of",
+    "sextant._diagnosis.suspicions:stray_values": "sextant.compat._diagnosis:stray_values",
+    "sextant._diagnosis.suspicions:suspicions": "sextant.compat._diagnosis:suspicions",
     "sextant._project.builds.building:PEM_SUFFIXES": "sextant._project.sources.credentials:PEM_SUFFIXES",
     "sextant._project.builds.building:is_credential_file": "sextant._project.sources.credentials:is_credential_file",
     "sextant._project.deploying.listening:port_mismatch": "sextant._diagnosis.listening:port_mismatch",

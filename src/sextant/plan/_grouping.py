@@ -17,9 +17,17 @@ _POD_NAME = re.compile(r'[Pp]ods? "[^"]*"')
 
 def cause_of(entry: Entry) -> Hashable:
     """Return what an entry says apart from its own object, such as that a selector is immutable."""
-    is_progress = entry.category == "pods" and "refused" not in entry.message  # then details count ready pods
-    texts = (entry.message, *(() if is_progress else entry.details))
+    texts = (entry.message, *lasting_details(entry))
     return entry.category, _without_names(_POD_NAME.sub("", "\n".join(texts)), entry.object)
+
+
+def lasting_details(entry: Entry) -> tuple[str, ...]:
+    """Return the details that are part of the cause. Those of failing pods only tell how far the rollout got.
+
+    The test of the message belongs to the definition of the released IDs, which are digests of a report's text.
+    """
+    is_progress = entry.category == "pods" and "refused" not in entry.message
+    return () if is_progress else entry.details
 
 
 def _without_names(text: str, ref: ObjectRef) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from sextant.plan._grouping import folded
+from sextant.plan._grouping import folded, lasting_details
 from sextant.plan.report import Acceptance, Entry, Report, Restart, Unchecked
 
 Finding = Entry | Restart | Unchecked
@@ -32,9 +32,7 @@ def identify(finding: Finding) -> str:
         case Unchecked():
             texts = ["not checked", finding.what, finding.reason, *filter(None, [finding.digest])]
         case Entry():
-            # The details of failing pods tell how far the rollout got. Other details are part of the cause.
-            is_progress = finding.category == "pods" and "refused" not in finding.message
-            texts = [finding.category, finding.message, *(() if is_progress else finding.details)]
+            texts = [finding.category, finding.message, *lasting_details(finding)]
     lasting = [_CIRCUMSTANCE.sub("", _GENERATED_POD.sub(r"\1", text)) for text in texts]
     return hashlib.sha256(msgspec.json.encode([finding.object, lasting])).hexdigest()[:12]
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Literal
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.client.resources import ResourceType
@@ -59,15 +60,20 @@ class Snapshot:
         return not any(gap.resource in names and gap.namespace in {"", namespace} for gap in self.gaps)
 
 
+RefusedBy = Literal[
+    "admission", "conflict", "dependency", "disruption budget", "drain", "field ownership", "helm", "hook",
+    "immutable field", "kubectl", "limit range", "missing namespace", "Pod Security", "policy", "quota",
+    "release ownership", "rendering", "sync wave", "unknown API", "validation",
+]  # fmt: skip
+"""What refuses a part of a change. These codes are shown as they are, and are a part of a problem's ID."""
+
+
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A part of the change that fails.
-
-    ``by`` is a short noun: validation, immutable field, quota, policy, Pod Security, disruption budget, hook, ...
-    """
+    """A part of the change that fails."""
 
     object: ObjectRef
-    by: str
+    by: RefusedBy
     message: str
 
 

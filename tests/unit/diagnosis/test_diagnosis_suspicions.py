@@ -13,7 +13,7 @@ def test_only_the_users_own_references_are_suspected():
     pod = {"metadata": {"name": "web", "namespace": "shop"}, "spec": {"containers": [container]}}
     assert not instrument(pod, container, NODEJS)
     assert any("$(NODE_OPTIONS)" in variable.get("value", "") for variable in container["env"])
-    assert [text.split()[0] for text in _odd_variables(pod)] == ["$(HOST)"]
+    assert [hint.text.split()[0] for hint in _odd_variables(pod)] == ["$(HOST)"]
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import is_ready
 from sextant._diagnosis.services import backends, selector_of
 from sextant._diagnosis.snapshot import Snapshot
@@ -48,4 +48,4 @@ def _check_webhook(snapshot: Snapshot, ref: ObjectRef, webhook: JSONObject) -> I
                 f"Start the webhook's server, or remove the webhook: {kubectl('delete', ref)}",
                 (Evidence("spec", f"its failurePolicy is Fail, so it blocks writes to: {resources}", ref),),
                 depends_on=(server,),
-            )
+            ).coded(Code.BROKEN_REFERENCE)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Finding, ObjectRef
 from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, kubectl, near_misses, shorten
@@ -36,7 +36,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
                 step = "Check its target, and that a metrics server or adapter serves the metric."
                 # Only a target without ready pods explains a lack of metrics.
                 needs = () if status_of(snapshot.find(target) or {}).get("readyReplicas") else (target,)
-                yield Finding(ref, cause, step, evidence, (target,), "warning", depends_on=needs)
+                yield Finding(ref, cause, step, evidence, (target,), "warning", depends_on=needs).coded(
+                    Code.NEEDS_METRICS
+                )
         elif limited.get("reason") == "TooManyReplicas":
             cause = f"it wants more than its maxReplicas of {autoscaler['spec']['maxReplicas']}"
             yield Finding(
@@ -46,7 +48,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
                 (from_condition(autoscaler, limited),),
                 (target,),
                 "info",
-            )
+            ).coded(Code.NEEDS_METRICS)
 
 
 def _missing_request(autoscaler: JSONObject, target: JSONObject | None) -> tuple[str, str] | None:

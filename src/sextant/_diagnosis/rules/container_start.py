@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import (
     Container,
     container_events,
@@ -21,6 +21,9 @@ UNHIDE = "If the image has that file, mount the volume elsewhere or with subPath
 _WAITING = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "PostStartHookError")
 _MISSING_REFERENCE = re.compile(r"(secret|configmap) \".*\" not found|couldn't find key|failed to sync \w+ cache")
 _LOW_MEMORY = "Raise the limit; the unit m means millibytes, Mi megabytes."
+_NOT_SHARED = "a Bidirectional volume is not on a shared mount of the node"
+_NO_MOUNT_POINT = "a volume is mounted inside a read-only volume that lacks the mount point"
+_CANNOT_MOUNT = "a volume cannot be mounted at its path"
 _FAILURES = (
     (
         "another copy of service .* runs on the data",
@@ -57,17 +60,17 @@ _FAILURES = (
     ("chdir", "its workingDir cannot be entered", "Correct workingDir."),
     (
         "not on a shared mount",
-        "a Bidirectional volume is not on a shared mount of the node",
+        _NOT_SHARED,
         "Run 'mount --make-rshared /' on the node, or remove mountPropagation.",
     ),
     (
         "(error mounting|mountpoint).*(mkdir|open).*read-only file system",
-        "a volume is mounted inside a read-only volume that lacks the mount point",
+        _NO_MOUNT_POINT,
         "Mount one of them elsewhere, or the outer one without readOnly and subPath. No volume belongs at /.",
     ),
     (
         "error mounting|subPath|mountpoint",
-        "a volume cannot be mounted at its path",
+        _CANNOT_MOUNT,
         "Mount a file on a file and a directory on a directory; subPath must name an existing key.",
     ),
     (
@@ -113,14 +116,17 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         named = re.search(r'exec:? \\?"?([^"\\:]+)', message)
         command = named[1] if named else next(iter(container.spec.get("command") or ()), "")
         cause, step = shorten(message.rpartition(": ")[2]), "Correct the container's spec as the message says."
+        is_about_volume = "volume" in cause  # in the kubelet's or the runtime's words
         for pattern, template, remedy in _FAILURES:
             if re.search(pattern, message):
                 cause, step = template.format(command=f'"{shorten(command, 80)}"', memory=memory or None), remedy
+                is_about_volume = template in (_NOT_SHARED, _NO_MOUNT_POINT, _CANNOT_MOUNT)
                 break
         else:
             if memory.endswith("m") or (memory.isdecimal() and len(memory) < 7):
                 cause, step = f"its memory limit of {memory} is too low", _LOW_MEMORY
-        if "volume" in cause and (involved := _mounts_named(container, message)):
+                is_about_volume = False
+        if is_about_volume and (involved := _mounts_named(container, message)):
             cause += f" ({listing(involved)})"
         evidence = [Evidence("status", shorten(message, 600), ObjectRef.of(container.pod), container.name)]
         path = container.spec.get("workingDir", "")
@@ -161,7 +167,9 @@ def mounted_sources(snapshot: Snapshot, container: Container, text: str) -> Iter
 def shadowing_mounts(container: Container, text: str) -> list[Evidence]:
     """Describe the volumes that are mounted over a path that ``text`` mentions."""
     return [
-        Evidence("spec", f"volume {mount['name']} is mounted at {path}, and hides what the image has there")
+        Evidence("spec", f"volume {mount['name']} is mounted at {path}, and hides what the image has there").coded(
+            Code.HIDDEN_BY_MOUNT
+        )
         for mount in container.mounts
         if (path := mount["mountPath"].rstrip("/")) and f"{path}/" in text and not mount.get("subPath")
     ]

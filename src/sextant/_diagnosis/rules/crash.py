@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sextant._diagnosis.apps import by_pod
 from sextant._diagnosis.calls import environment, suspected_services
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.flows import is_recorded
 from sextant._diagnosis.network_errors import NETWORK_FAILURE
 from sextant._diagnosis.pods import (
@@ -26,9 +26,9 @@ from sextant._diagnosis.pods import (
 from sextant._diagnosis.rules.container_start import UNHIDE, mounted_sources, shadowing_mounts, start_failure
 from sextant._diagnosis.rules.line_ends import mounted_keys
 from sextant._diagnosis.rules.probe import killing_probe
-from sextant._diagnosis.signatures import NO_SERVICE_LINKS, Signature, key_line
+from sextant._diagnosis.signatures import NO_SERVICE_LINKS, PROXY_LOOKUP_FAILURE, Signature, key_line
 from sextant._diagnosis.snapshot import Snapshot, group
-from sextant._diagnosis.suspicions import absent_options, stray_values
+from sextant._diagnosis.suspicions import absent_options, values_with_stray_characters
 from sextant._diagnosis.wording import WHOLE_LOG, closest, from_event, shorten
 from sextant.api.hostports import HOST_PORT_IN_USE, LOCAL_PORT_RELEASED
 from sextant.apimachinery import meta
@@ -48,8 +48,7 @@ _LONG_LOG = 20
 _SCHEMA_OBJECTS = ("relation", "table", "column", "constraint", "index")
 """What often has the name of its database or user by coincidence."""
 _BAD_PORT = re.compile(r"(?i)^(?=.*(\b|_)port\b).*(\bNaN\b|invalid|bad.port|not a (valid|number)|integer|out of range)")
-_LINK_HINT, _UNSHARED_HINT = "Kubernetes sets", "shares no volume with"
-_HIDES = "hides what the image has"
+_PASSWORD_VARIABLE = re.compile(r"(?i)\w*(pass|token|url)")
 _PORT_REMEDIES = {
     HOST_PORT_IN_USE: "Give the pod or that holder another port: with hostNetwork, a pod shares the node's ports.",
     LOCAL_PORT_RELEASED: "Wait for the container's restart.",
@@ -101,8 +100,8 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
         elif signature and is_conclusive(snapshot, container, signature):
             step = remedy(signature, evidence)
             if signature.name == "module":
-                cause += "".join(f"; {one.text}" for one in evidence if one.source == "spec" and _HIDES in one.text)
-        elif link := next((one.text for one in evidence if one.source == "spec" and _LINK_HINT in one.text), ""):
+                cause += "".join(f"; {one.text}" for one in evidence if one.code is Code.HIDDEN_BY_MOUNT)
+        elif link := next((one.text for one in evidence if one.code is Code.SERVICE_LINK), ""):
             step = f"It probably reads a Service's variable as its port: {link}.\n{NO_SERVICE_LINKS}"
         events = snapshot.events(container.pod, HOST_PORT_IN_USE, LOCAL_PORT_RELEASED)[-1:]
         if signature and signature.name == "port-in-use" and events:
@@ -118,19 +117,19 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
 def is_conclusive(snapshot: Snapshot, container: Container, signature: Signature) -> bool:
     """Whether the usual remedy may apply. Flows know better about calls, and a migration needs no migration."""
     if signature.name == "network":
-        return not is_recorded(snapshot, container.pod) or "resolver" in signature.remedy
+        return not is_recorded(snapshot, container.pod) or signature is PROXY_LOOKUP_FAILURE
     app = snapshot.derived(by_pod).get(ObjectRef.of(container.pod))
     return not (signature.name == "schema" and app and app.is_migrating and container.last_exit)
 
 
 def remedy(signature: Signature, evidence: Iterable[Evidence]) -> str:
     """Return the usual remedy for a well-known error as a guess, unless the evidence points elsewhere."""
-    texts = " ".join(one.text for one in evidence if one.source == "spec")
-    if _HIDES in texts:
+    codes = {one.code for one in evidence}
+    if Code.HIDDEN_BY_MOUNT in codes:
         return f"{UNHIDE} If not: {signature.remedy}"
-    if _UNSHARED_HINT in texts:
+    if Code.UNSHARED_FILES in codes:
         return f"If the other container writes that file, mount one volume in both. If not: {signature.remedy}"
-    if signature.name == "credentials" and "ends with a newline" in texts:
+    if signature.name == "credentials" and Code.TRAILING_NEWLINE in codes:
         return "Probably: Create the Secret again without the newline."
     return f"Probably: {signature.remedy}"
 
@@ -150,23 +149,28 @@ def configuration_hints(
         hints += _identity(container, security, line)
     if kind in ("credentials", "no-credentials"):
         secrets = (used for used in references(container.pod) if used.target.kind == "Secret" and used.key)
-        passwords = (used for used in secrets if re.search(r"(?i)variable \w*(pass|token|url)", used.place))
+        passwords = (used for used in secrets if _PASSWORD_VARIABLE.match(used.variable))
         hints += [f"{used.place} is the key {used.key} of {used.target}" for used in passwords][:1]
     names = [*values, *(variable["name"] for variable in container.spec.get("env") or ())]
     for wanted in re.findall(r"\b[A-Z]{2,}_[A-Z_]+\b", line)[:1]:
         if wanted not in names and (similar := closest(wanted, names)):
             hints.append(f"the container has no variable {wanted}, but it has {similar}")
+    found = _from_spec(hints)
     if kind == "service-link" or (not kind and _BAD_PORT.search(line)):
-        hints += _service_links(snapshot, container, line, names)
+        found += _from_spec(_service_links(snapshot, container, line, names), Code.SERVICE_LINK)
     if kind == "file":
-        hints += _unshared_files(container)
-    hints += absent_options(snapshot, container.pod)
-    hints += stray_values(snapshot, container.pod)
+        found += _from_spec(_unshared_files(container), Code.UNSHARED_FILES)
+    found += _from_spec(absent_options(snapshot, container.pod))
+    found += values_with_stray_characters(snapshot, container.pod)
     is_missing = kind in ("file", "module") or "directory index of" in line
     is_mounted = any(path in line for _, _, path, _ in mounted_keys(snapshot, container))
     mounted = shadowing_mounts(container, line) if is_missing and not is_mounted else []
-    hints += _origins(snapshot, container, line)
-    return [*mounted, *(Evidence("spec", hint) for hint in hints[:3])]
+    found += _from_spec(_origins(snapshot, container, line))
+    return [*mounted, *found[:3]]
+
+
+def _from_spec(texts: Iterable[str], code: Code | None = None) -> list[Evidence]:
+    return [Evidence("spec", text).coded(code) for text in texts]
 
 
 def _identity(container: Container, security: JSONObject, line: str) -> Iterator[str]:
@@ -187,9 +191,9 @@ def _service_links(snapshot: Snapshot, container: Container, line: str, own: lis
         has_address = address not in (None, "", "None")
         is_set = container.pod["spec"].get("enableServiceLinks", True) and has_address and variable not in own
         if f"tcp://{address}:" in line:
-            yield f"{_LINK_HINT} {variable} to that value, because of {ObjectRef.of(service)}"
+            yield f"Kubernetes sets {variable} to that value, because of {ObjectRef.of(service)}"
         elif is_set and "tcp://" not in line and (variable in line or name in (container.name, container.image_name)):
-            yield f"{_LINK_HINT} {variable} to tcp://{address}:…, not a number, because of {ObjectRef.of(service)}"
+            yield f"Kubernetes sets {variable} to tcp://{address}:…, not a number, because of {ObjectRef.of(service)}"
 
 
 def _unshared_files(container: Container) -> Iterator[str]:
@@ -204,16 +208,17 @@ def _unshared_files(container: Container) -> Iterator[str]:
     for other in containers(container.pod):
         is_peer = not other.is_init and not container.is_init and other.name not in (container.name, "istio-proxy")
         if is_peer and volumes(container).isdisjoint(volumes(other)):
-            yield f"{container.title} {_UNSHARED_HINT} {other.title} for data, so it sees no file that the other writes"
+            effect = "so it sees no file that the other writes"
+            yield f"{container.title} shares no volume with {other.title} for data, {effect}"
 
 
 def _source_of(snapshot: Snapshot, container: Container, variable: str) -> str:
     """Name the ConfigMap's key from which a variable has its value, if it has."""
-    places = (f"variable {variable} of {container.title}", f"envFrom of {container.title}")
     is_literal = any(one["name"] == variable and "value" in one for one in container.spec.get("env") or ())
     for used in () if is_literal else reversed(list(references(container.pod))):
         key, data = used.key or variable, (snapshot.find(used.target) or {}).get("data") or ()
-        if used.target.kind == "ConfigMap" and used.place in places and key in data:
+        may_set_it = used.container == container.name and used.variable in ("", variable)
+        if used.target.kind == "ConfigMap" and may_set_it and key in data:
             return f", from the key {key} of {used.target}"
     return ""
 

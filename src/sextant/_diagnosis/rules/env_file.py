@@ -24,7 +24,7 @@ _FILE_NAME = re.compile(r"(?i)(^|[._-])env($|\.)|\.properties$")
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for container, pods in snapshot.derived(sample_containers):
         for used in references(container.pod):
-            if used.place == f"envFrom of {container.title}":
+            if used.container == container.name and not used.variable:
                 yield from (replace(finding, affected=pods) for finding in _files(snapshot, container, used.target))
 
 

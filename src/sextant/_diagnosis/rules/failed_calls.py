@@ -30,7 +30,7 @@ _LOCAL_SOCKET = re.compile(r"\.s\.PGSQL|mysqld?\.sock|\[2002\] No such file")
 _ANSWERED = re.compile(r"(?i)authenticat|access denied|does not exist|unknown database|\bSSL\b|certificate|pg_hba")
 _PORT_AFTER_HOST = r"""(?:[\]'"`]{0,2}(?::`?|, )|.{0,50}?\bport[ =:]{1,2})(\d{2,5})\b"""
 _OF_A_DATABASE = re.compile(r"(?i)\bDB(_|\b)|database|sql|postgres|mongo")
-_FOR_BROWSERS = re.compile(r"variable (VITE|REACT_APP|VUE_APP|NG_APP|GATSBY|OTEL)_")
+_FOR_BROWSERS = re.compile(r"(VITE|REACT_APP|VUE_APP|NG_APP|GATSBY|OTEL)_")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,9 @@ class FailedCall:
 def own_calls(app: App) -> list[Call]:
     """Return the calls of the program itself, without those of its probes and its users' browsers."""
     known = calls_of(app.snapshot, app.container.pod)
-    return [call for call in known if not call.is_probe and (call.flow or not _FOR_BROWSERS.match(call.evidence.text))]
+    return [
+        call for call in known if not call.is_probe and (call.flow or not _FOR_BROWSERS.match(call.origin.variable))
+    ]
 
 
 def failed_calls(snapshot: Snapshot) -> dict[App, list[FailedCall]]:

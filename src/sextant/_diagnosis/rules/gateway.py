@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Finding, ObjectRef
 from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.services import GATEWAY_ROUTES, ISTIO_GATEWAY
 from sextant._diagnosis.snapshot import Snapshot, group
-from sextant._diagnosis.wording import from_condition, kubectl, label_text, near_misses, shorten
+from sextant._diagnosis.wording import coded_as_reported, from_condition, kubectl, label_text, near_misses, shorten
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_set
@@ -34,7 +34,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             attached.append((gateway, ref))
             if snapshot.lacks(gateway.kind, gateway.namespace, gateway.name):
                 cause = f"its parent {gateway.kind} {gateway.name} does not exist in namespace {gateway.namespace}"
-                yield Finding(ref, cause, f"Correct parentRefs: {kubectl('edit', ref)}", near_misses(snapshot, gateway))
+                step = f"Correct parentRefs: {kubectl('edit', ref)}"
+                yield Finding(ref, cause, step, near_misses(snapshot, gateway)).coded(Code.BROKEN_REFERENCE)
         for parent in status_of(route).get("parents") or ():
             yield from _refusals(route, parent, ())
     routes = group(attached)
@@ -50,7 +51,9 @@ def _refusals(obj: JSONObject, status: JSONObject, affected: tuple[ObjectRef, ..
         if found and found.get("reason") != "BackendNotFound":
             cause = shorten(f"the {obj['kind']} is refused ({found.get('reason')}): {found.get('message', '')}")
             step = _REMEDIES.get(found.get("reason", ""), "Correct what the condition names.")
-            yield Finding(ObjectRef.of(obj), cause, step, (from_condition(obj, found),), affected)
+            yield coded_as_reported(
+                Finding(ObjectRef.of(obj), cause, step, (from_condition(obj, found),), affected), found
+            )
             return
 
 
@@ -58,7 +61,9 @@ def _check_gateway(snapshot: Snapshot, gateway: JSONObject, routes: tuple[Object
     ref, name = ObjectRef.of(gateway), gateway["spec"].get("gatewayClassName", "")
     if snapshot.lacks("GatewayClass", "", name) and not condition(gateway, "Accepted", "True"):
         cause = f"no controller serves it: GatewayClass {name} does not exist"
-        yield Finding(ref, cause, "Install that controller, or name an existing class.", (), routes)
+        yield Finding(ref, cause, "Install that controller, or name an existing class.", (), routes).coded(
+            Code.BROKEN_REFERENCE
+        )
         return
     for status in (status_of(gateway), *(status_of(gateway).get("listeners") or ())):
         yield from _refusals(gateway, status, routes)
@@ -76,7 +81,7 @@ def _check_istio(snapshot: Snapshot, virtual_service: JSONObject) -> Iterator[Fi
         namespace, _, name = text.rpartition("/")
         if snapshot.lacks(ISTIO_GATEWAY, namespace or ref.namespace, name):
             cause = f"its Gateway {name} does not exist in namespace {namespace or ref.namespace}"
-            yield Finding(ref, cause, "Name the gateway as NAMESPACE/NAME, or create it.")
+            yield Finding(ref, cause, "Name the gateway as NAMESPACE/NAME, or create it.").coded(Code.BROKEN_REFERENCE)
         if not (gateway := snapshot.get(ISTIO_GATEWAY, namespace or ref.namespace, name)):
             continue
         served = [

@@ -8,7 +8,7 @@ from itertools import islice
 from sextant._diagnosis.apps import App
 from sextant._diagnosis.calls import Call, logged
 from sextant._diagnosis.changes import deletions
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.flows import OWN_HOSTS, is_recorded
 from sextant._diagnosis.network_errors import LOOKUP_FAILURE
 from sextant._diagnosis.pods import analysis_of, containers, is_ready, workload
@@ -26,6 +26,7 @@ _AFTER_LOOKUP = re.compile(r"(?i)refused|reset by peer|no route to host")
 """The failures of a connection whose name did resolve."""
 _MACHINE = "host.docker.internal"
 _WAITING_SECONDS = 10
+UNUSUAL_DOMAIN = "its cluster domain may be wrong"
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
@@ -41,7 +42,7 @@ def _presumed(app: App) -> Iterator[FailedCall]:
     if app.is_stopped or not (app.container.running or app.container.last_exit):
         return
     for call in own_calls(app):
-        is_awaited = _is_waiting(app) and call.evidence.text.startswith("a command of init")
+        is_awaited = _is_waiting(app) and call.origin.is_init_command
         if not call.service or (not is_awaited and (call.is_tentative or is_recorded(snapshot, pod))):
             continue
         is_near = not snapshot.find(call.service) and _hints(snapshot, call.service)
@@ -101,7 +102,7 @@ def _outside(failed: FailedCall) -> Finding | None:
 def _hints(snapshot: Snapshot, service: ObjectRef) -> tuple[Evidence, ...]:
     """Describe what may be meant by a missing Service. Other namespaces count only if its own explains nothing."""
     hints = near_misses(snapshot, service)
-    near = tuple(hint for hint in hints if "another namespace" not in hint.text)
+    near = tuple(hint for hint in hints if hint.code is not Code.IN_OTHER_NAMESPACE)
     if service in deletions(snapshot, service.namespace, "Service"):
         return (Evidence("spec", f"there is no {service} now", service), *near)
     local = (snapshot.get(kind, service.namespace, service.name) for kind in ("Deployment", "StatefulSet"))
@@ -119,7 +120,7 @@ def _missing(failed: FailedCall, service: ObjectRef) -> Finding:
     members = [one.name for one in containers(failed.call.pod) if not one.is_init]
     if service.name in members and len(members) > 1:
         return _finding(failed, "that is a container of its own pod", "Connect to localhost instead.")
-    if hints and "another namespace" in hints[0].text:
+    if hints and hints[0].code is Code.IN_OTHER_NAMESPACE:
         other = namesakes(snapshot, service)[0]
         step = f"Create the Service, or add the namespace of the one that is meant, as in {service.name}.{other}."
     return _finding(failed, f"there is no Service {service.name} in namespace {service.namespace}", step, *hints)
@@ -176,7 +177,7 @@ def unresolvable(snapshot: Snapshot, call: Call, ref: ObjectRef) -> tuple[str, s
     if policy in ("Default", "None"):
         return f"with dnsPolicy {policy}, the pod does not use the cluster's DNS", "Set dnsPolicy: ClusterFirst."
     if ".svc." in call.host and not call.host.endswith(".svc.cluster.local"):
-        return "its cluster domain may be wrong", f"Use {ref.name}.{ref.namespace}.svc."
+        return UNUSUAL_DOMAIN, f"Use {ref.name}.{ref.namespace}.svc."
     if not service:
         return None
     if external := service["spec"].get("externalName"):

@@ -23,6 +23,8 @@ _UNREACHABLE = (
     "cannot be pulled: the node cannot reach the registry",
     "Check the image's name, and the node's DNS, proxy and firewall.",
 )
+_LOGIN_DENIED = "cannot be pulled: the registry denies access in spite of a login, or has no such repository"
+_DENIED = "cannot be pulled: the registry denies access, or has no such repository"
 # The first match counts. A kubelet joins the errors of all its logins and of a last, anonymous attempt, and a failed
 # request for a token says "failed to authorize". So a denial is the cause only if nothing more definite is said.
 _FAILURES = (
@@ -52,12 +54,12 @@ _FAILURES = (
     ("dial tcp|i/o timeout|handshake timeout|deadline exceeded", *_UNREACHABLE),
     (
         LOGIN_SENT,
-        "cannot be pulled: the registry denies access in spite of a login, or has no such repository",
+        _LOGIN_DENIED,
         "Check the repository's name, and the password and rights of the login that the message names.",
     ),
     (
         "unauthorized|denied|authoriz|authenticat|forbidden|credentials",
-        "cannot be pulled: the registry denies access, or has no such repository",
+        _DENIED,
         "Check the repository's name, and give the pod an imagePullSecret for this registry.",
     ),
     ("no such host|name resolution|not known|refused|timeout|timed out|unreachable|cannot connect", *_UNREACHABLE),
@@ -78,6 +80,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         report = f"{reason}: {message}"
         words = _without_names(report, container)
         state, step = next(entry[1:] for entry in _FAILURES if re.search(entry[0], words, re.IGNORECASE))
+        is_denied = state in (_DENIED, _LOGIN_DENIED)
         evidence = [Evidence("status", shorten(report, 500), ObjectRef.of(container.pod), container.name)]
         cause, present = f"image {image} {state}", snapshot.derived(_present_images)
         if image in present and container.spec.get("imagePullPolicy") == "Always":
@@ -86,9 +89,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         elif reason.endswith(("Pull", "BackOff")) and (secret := _missing_secret(snapshot, container)):
             cause += f"; its imagePullSecret {secret.name} does not exist"
             create = f"the Secret {secret.name} in namespace {secret.namespace}."
-            step = f"Create {create}" if "denies" in state else f"{step} If the registry needs a login, create {create}"
+            step = f"Create {create}" if is_denied else f"{step} If the registry needs a login, create {create}"
             evidence += near_misses(snapshot, secret)
-        elif "denies access" in state and (unusable := _unusable_secret(snapshot, container)):
+        elif is_denied and (unusable := _unusable_secret(snapshot, container)):
             cause += f"; its imagePullSecret {unusable} has no registry credentials, as its type is wrong"
             step = "Recreate the Secret with: kubectl create secret docker-registry"
         elif similar := closest(image, (known for known in present if known[:4] == image[:4])):

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
-from sextant._diagnosis.wording import from_event, kubectl, listing, near_misses, shorten
+from sextant._diagnosis.wording import coded_as_reported, from_event, kubectl, listing, near_misses, shorten
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
@@ -42,7 +42,8 @@ def _secret_findings(snapshot: Snapshot, ingress: JSONObject) -> Iterator[Findin
         if snapshot.lacks("Secret", ref.namespace, name):
             secret = ObjectRef("Secret", ref.namespace, name)
             step = "Create the Secret, or check what should issue the certificate."
-            yield Finding(ref, f"its TLS Secret {name} does not exist", step, near_misses(snapshot, secret))
+            cause = f"its TLS Secret {name} does not exist"
+            yield Finding(ref, cause, step, near_misses(snapshot, secret)).coded(Code.BROKEN_REFERENCE)
         elif (keys := (snapshot.get("Secret", ref.namespace, name) or {}).get("data")) is not None and not any(
             pair <= set(keys) for pair in _CERTIFICATE_KEYS
         ):
@@ -56,7 +57,8 @@ def _reported(snapshot: Snapshot, ingress: JSONObject, error: str) -> Finding:
     events = sorted(snapshot.events(ingress, reason), key=_write_order)[-1:]
     cause = shorten(events[0].get("message", "")) if events else f"its controller reports the error {error}"
     step = _STEPS.get(reason, "Check the Ingress controller.")
-    return Finding(ObjectRef.of(ingress), cause, step, tuple(map(from_event, events)))
+    finding = Finding(ObjectRef.of(ingress), cause, step, tuple(map(from_event, events)))
+    return coded_as_reported(finding, events[0]) if events else finding
 
 
 def _write_order(event: JSONObject) -> tuple[int, str]:
@@ -74,12 +76,13 @@ def _unserved(snapshot: Snapshot, ingress: JSONObject) -> Iterator[Finding]:
     latest = snapshot.events(ingress)[-1:]
     if latest and latest[0].get("type") == "Warning" and latest[0].get("reason") != "UnknownIngressClass":
         cause = shorten(latest[0].get("message", ""))
-        yield Finding(ref, cause, "Correct what the event names.", (from_event(latest[0]),), severity="warning")
+        finding = Finding(ref, cause, "Correct what the event names.", (from_event(latest[0]),), severity="warning")
+        yield coded_as_reported(finding, latest[0])
     elif age < 5 or (latest and latest[0].get("type") != "Warning" and (classes or snapshot.events(ingress, "Sync"))):
         return  # a controller may be at work; GKE's has no IngressClass
     elif (wanted := name or legacy) and snapshot.lacks("IngressClass", "", wanted):
         cause = f"no controller serves it: IngressClass {wanted} does not exist"
-        yield Finding(ref, cause, step, known, severity="error" if name else "warning")
+        yield Finding(ref, cause, step, known, severity="error" if name else "warning").coded(Code.BROKEN_REFERENCE)
     elif (
         not wanted
         and snapshot.has_read("IngressClass")

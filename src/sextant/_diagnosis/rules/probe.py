@@ -37,6 +37,10 @@ from sextant.foundation.jsonio import JSONObject
 STARTUP_SECONDS = 20
 _EVIDENT_SECONDS = 5
 _SLOW_START_SECONDS = 90
+_REFUSED = re.compile(r"(?i)refused|connect call failed")
+_TIMEOUT = re.compile(r"(?i)deadline exceeded|timeout|timed out|no answer")
+_STATUS = re.compile(r"statuscode: (\d+)")
+_REJECTED_REQUEST = re.compile(r"statuscode: (40[0-5])")
 _MAY_BE_STARTING = "It may still be starting, be waiting for something, or use another port or address: see its log."
 _STANDBY = re.compile(
     r"(?i)\bstand(ing)?[ -]?by\b|\b(passive|follower)\b|not (the )?(leader|active|primary)"
@@ -141,7 +145,7 @@ def _misconfiguration(
     declared = [port["containerPort"] for port in declared_ports(container.pod)]
     if action and number is None:
         return f"the container has no port named {action['port']}", "Name the port, or give the probe its number."
-    if status := re.search(r"statuscode: (40[0-5])", message):
+    if status := _REJECTED_REQUEST.search(message):
         step = (
             "If the application should serve this request, see its log for why it does not. Otherwise give the probe "
             "a path that exists and needs no authentication, and a Host header that is accepted."
@@ -151,7 +155,7 @@ def _misconfiguration(
         return "the probe and the server disagree about TLS", "Correct the probe's scheme."
     if not action and re.search(r"executable file not found|exec.*no such file", message):
         return "the probe's command is not in the image", "Use a command that the image has, or an httpGet probe."
-    if not number or not re.search(r"(?i)refused|connect call failed", message):
+    if not number or not _REFUSED.search(message):
         return None
     if action.get("host") in ("localhost", "127.0.0.1"):
         return f"its host {action['host']} is the node, not the pod", "Remove host from the probe."
@@ -169,27 +173,30 @@ def _finding(snapshot: Snapshot, container: Container, sample: JSONObject, kind:
     command = shorten(" ".join((probe.get("exec") or {}).get("command") or ()), 80)
     target = f"port {action['port']}{action.get('path', '')}" if action else f"the command {command}"
     depends_on: tuple[ObjectRef, ...] = () if action else (ObjectRef.of(container.pod),)
+    is_refused = has_answered = False
     if wrong := _misconfiguration(snapshot, container, sample, probe, message):
         detail, step = wrong
+        has_answered = bool(_REJECTED_REQUEST.search(message))
+    elif action and _REFUSED.search(message):
+        detail, step = _refusal(snapshot, container, sample, kind, target)
+        is_refused = True
     else:
-        if action and re.search(r"(?i)refused|connect call failed", message):
-            detail, step = _refusal(snapshot, container, sample, kind, target)
-        else:
-            detail = _symptom(snapshot, container, kind, target, message)
-            step = f"{WHOLE_LOG} {container.logs_command}"
-        is_refused = "refuses" in detail and not network_failure(snapshot, sample)
-        depends_on = (ObjectRef.of(container.pod), *(() if is_refused else called_services(snapshot, container.pod)))
+        detail, step = _symptom(snapshot, container, kind, target, message), f"{WHOLE_LOG} {container.logs_command}"
+        has_answered = bool(_STATUS.search(message)) and not _TIMEOUT.search(message)
+    if not wrong:
+        is_own_fault = is_refused and not network_failure(snapshot, sample)
+        depends_on = (ObjectRef.of(container.pod), *(() if is_own_fault else called_services(snapshot, container.pod)))
     evidence: list[Evidence] = [from_event(event)] if event else []
-    if "refuses" in detail:
+    if is_refused:
         evidence += listeners(snapshot, sample).evidence
-    if not wrong and "answers" not in detail:
+    if not wrong and not has_answered:
         evidence += cpu_shortage(snapshot, container)
         if throttling(snapshot, container):
             step = f"Its CPU limit probably makes it too slow: if so, raise the limit.\nOtherwise: {step}"
     evidence += quote_log(log_of(snapshot, container))
     cause = f"{container.title} {effect}: {detail}"
     for error in analysis_of(snapshot, container).errors[:1]:
-        if error.verdict == "repeated" and not (wrong and "answers" not in detail):
+        if error.verdict == "repeated" and (has_answered or not wrong):
             signature = key_line([error.message])[1]
             cause += f"; it keeps logging: {shorten(error.message)}"
             step = f"If that error is the reason: {signature.remedy}\nOtherwise: {step}" if signature else step
@@ -256,8 +263,8 @@ def _refusal(snapshot: Snapshot, container: Container, sample: JSONObject, kind:
 def _symptom(snapshot: Snapshot, container: Container, kind: str, target: str, message: str) -> str:
     """Describe a probe that times out or gets an error. Neither shows whether the probe or the application is wrong."""
     detail = f"{target} does not succeed"
-    if re.search(r"(?i)deadline exceeded|timeout|timed out|no answer", message):
+    if _TIMEOUT.search(message):
         detail = f"{target} does not answer within timeoutSeconds ({container.probe(kind).get('timeoutSeconds', 1)} s)"
-    elif status := re.search(r"statuscode: (\d+)", message):
+    elif status := _STATUS.search(message):
         detail = f"{target} answers {status[1]}"
     return f"{detail}; it was ready before" if _was_ready(snapshot, container) else detail

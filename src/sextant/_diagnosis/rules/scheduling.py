@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Finding, ObjectRef
 from sextant._diagnosis.pods import is_live, pod_finding, references, status_of, troubled_pods, workload
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, from_event, label_text, listing, shorten
@@ -78,7 +78,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             cause, step = explained[key]
             evidence, blockers = [from_condition(pod, refusal)], _blockers(snapshot, pod, message)
             finding = pod_finding(snapshot, pod, f"cannot be scheduled: {cause}", step, evidence, depends_on=blockers)
-            yield _with_provisioner(snapshot, pod, finding)
+            yield _with_provisioner(snapshot, pod, finding.coded(Code.UNSCHEDULABLE))
         elif age > _SCHEDULER_SECONDS:
             cause = f"no scheduler named {spec.get('schedulerName', 'default-scheduler')} has considered its pod"
             yield pod_finding(snapshot, pod, cause, "Start that scheduler, or remove schedulerName.")

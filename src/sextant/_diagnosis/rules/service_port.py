@@ -1,10 +1,11 @@
 """A Service forwards to a port on which its pods do not listen."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from sextant._diagnosis.apps import written_services
 from sextant._diagnosis.calls import calls, calls_of, failing_callers, is_http
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.listening import listeners
 from sextant._diagnosis.pods import (
     containers,
@@ -40,19 +41,26 @@ _PROXY_PORTS = (15020, 15021, 15090)
 """The ports that an Istio sidecar adds to a pod, for rewritten probes, its own health and its metrics."""
 
 
+class _Fault(NamedTuple):
+    cause: str
+    next_step: str
+    code: Code | None = None
+
+
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for service in written_services(snapshot):
         pods, ref = backend_samples(snapshot, service), ObjectRef.of(service)
         selector = label_text(selector_of(service))
         for port in service["spec"].get("ports") or ():
             faults = [(pod, fault) for pod in pods if (fault := _fault(snapshot, service, port, pod))]
-            for pod, (cause, step) in faults:
+            for pod, (cause, step, code) in faults:
                 owner, evidence = workload(snapshot, pod), _evidence(snapshot, pod, port)
                 if len(faults) == len(pods) and (meant := _overlooked_namesake(snapshot, service, port)):
                     copied = f"its selector {selector} matches the pods of {owner}, not of {meant}"
                     yield Finding(ref, copied, f"Correct the selector: {kubectl('edit', ref)}", evidence, (meant,))
                 elif len(faults) == len(pods):
-                    yield Finding(ref, cause, step, evidence, (owner,), depends_on=_failed_servers(snapshot, pod, port))
+                    failed = _failed_servers(snapshot, pod, port)
+                    yield Finding(ref, cause, step, evidence, (owner,), depends_on=failed).coded(code)
                 elif target_port(pod, port) is not None:
                     broad = f"its selector {selector} also matches the pods of {owner}, so some requests fail: {cause}"
                     yield Finding(ref, broad, "Narrow the selector to the pods that serve it.", evidence)
@@ -128,14 +136,15 @@ def _is_missed(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: J
     return _has_failing_client(snapshot, service, port) or bool(_overlooked_namesake(snapshot, service, port))
 
 
-def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> tuple[str, str] | None:
-    """Return the cause and the next step. A connection attempt overrules the declared ports, which are optional."""
+def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> _Fault | None:
+    """Return what is wrong with a port. A connection attempt overrules the declared ports, which are optional."""
     number, protocol = target_port(pod, port), port.get("protocol", "TCP")
     edit = kubectl("edit", ObjectRef.of(service))
     if number is None:
-        return (
+        return _Fault(
             f"its targetPort {port['targetPort']} is the name of no container port",
             f"Use the port's name or number: {edit}",
+            Code.WRONG_TARGET_PORT,
         )
     state, probed = snapshot.ports.get((ObjectRef.of(pod), number)), _probed_ports(pod)
     if not is_ready(pod) or is_headless(service) or (state == "open" and protocol == "TCP"):
@@ -143,27 +152,29 @@ def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONO
     if _is_spare(snapshot, service, port, pod):
         return None
     if protocol != "TCP" and _is_needed_for_http(snapshot, service, port["port"]):
-        return (
+        return _Fault(
             f"its port {port['port']} has the protocol {protocol}, but HTTP needs TCP",
             f"Correct the protocol: {edit}",
         )
     if state == "loopback":
-        return f"its pods listen on port {number} of 127.0.0.1 only", "Make the application listen on 0.0.0.0."
+        return _Fault(f"its pods listen on port {number} of 127.0.0.1 only", "Make the application listen on 0.0.0.0.")
     declared = {(found["containerPort"], found.get("protocol", "TCP")) for found in declared_ports(pod)}
     declared |= {(found, "TCP") for found in probed if found}
     if (number, protocol) not in declared and any(known == number for known, _ in declared):
         siblings = [other for other in service["spec"]["ports"] if target_port(pod, other) == number]
         cause = f"its port {port['port']} has the protocol {protocol}, but the container's port {number} does not"
-        return (cause, f"Correct the protocol: {edit}") if len(siblings) == 1 else None
+        return _Fault(cause, f"Correct the protocol: {edit}") if len(siblings) == 1 else None
     if any(container.name == "istio-proxy" for container in containers(pod)):
         declared = {known for known in declared if known[0] == number or known[0] not in _PROXY_PORTS}
     actual = listeners(snapshot, pod).reachable if state == "closed" and protocol == "TCP" else ()
     if actual and number not in actual and not any(known in actual for known, _ in declared):
         step = f"Set targetPort to the port on which the application listens, or make it listen on {number}: {edit}"
-        return f"its targetPort is {number}, but the pods listen on port {listing(actual)}", step
+        cause = f"its targetPort is {number}, but the pods listen on port {listing(actual)}"
+        return _Fault(cause, step, Code.WRONG_TARGET_PORT)
     if declared and (number, protocol) not in declared and (state or _is_missed(snapshot, service, port, pod)):
         ports = listing(sorted(known for known, _ in declared))
-        return f"its targetPort is {number}, but the pods' port is {ports}", f"Set targetPort to that port: {edit}"
+        cause = f"its targetPort is {number}, but the pods' port is {ports}"
+        return _Fault(cause, f"Set targetPort to that port: {edit}", Code.WRONG_TARGET_PORT)
     if state != "closed":
         return None
     others = (one for one in containers(pod) if number not in one.ports)
@@ -171,7 +182,7 @@ def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONO
     return _closed_port(snapshot, pod, number, is_expected=(number, protocol) in declared and not own)
 
 
-def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expected: bool) -> tuple[str, str] | None:
+def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expected: bool) -> _Fault | None:
     """Explain a closed port, unless the pod starts or crashes. ``is_expected``: it is declared, and none is open."""
     uptime = min(
         (snapshot.age(found.running.get("startedAt")) for found in containers(pod) if found.running), default=0
@@ -182,12 +193,13 @@ def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expecte
         return None
     if not is_expected:
         step = "If the application uses another port, set targetPort to it; containerPort does not change it."
-        return f"its targetPort is {number}, but nothing in the pods listens on that port", step
+        cause = f"its targetPort is {number}, but nothing in the pods listens on that port"
+        return _Fault(cause, step, Code.WRONG_TARGET_PORT)
     cause = f"its targetPort is {number}, as the pods declare, but they do not listen on that port"
     server = next((one for one in containers(pod) if number in one.ports), containers(pod)[-1])
     if shortage := cpu_shortage(snapshot, server):
-        return f"{server.title} has not opened its port {number} yet: {shortage[0].text}", "Raise that limit."
-    return cause, f"{WHOLE_LOG} {server.logs_command}"
+        return _Fault(f"{server.title} has not opened its port {number} yet: {shortage[0].text}", "Raise that limit.")
+    return _Fault(cause, f"{WHOLE_LOG} {server.logs_command}", Code.WRONG_TARGET_PORT)
 
 
 def _evidence(snapshot: Snapshot, pod: JSONObject, port: JSONObject) -> tuple[Evidence, ...]:

@@ -108,13 +108,13 @@ def _refusals_since(snapshot: Snapshot, container: Container, edited: str) -> tu
 def _mounted(snapshot: Snapshot, container: Container) -> Iterator[ObjectRef]:
     """Yield the sources of the container's volumes, unless its log says that it reloads."""
     if not logged(snapshot, container.pod, _RELOAD):
-        places = {f"volume {mount['name']}" for mount in container.mounts}
-        sources = (used.target for used in references(container.pod) if used.place in places)
+        volumes = {mount["name"] for mount in container.mounts}
+        sources = (used.target for used in references(container.pod) if used.volume in volumes)
         yield from (ref for ref in sources if ref.kind != "PersistentVolumeClaim" and ref.name != "kube-root-ca.crt")
 
 
 def _read_at_start(container: Container) -> Iterator[ObjectRef]:
-    yield from (used.target for used in references(container.pod) if used.place.endswith(f" of {container.title}"))
+    yield from (used.target for used in references(container.pod) if used.container == container.name)
     for mount in container.mounts:
         kind, name, _ = volume_source(container.pod, mount["name"])
         if kind and mount.get("subPath"):

@@ -14,6 +14,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._gitops import demands, placeholders, schemas
 from sextant.plan._gitops.argo.application_sets import ApplicationSets
 from sextant.plan._gitops.argo.applications import Applications
@@ -37,7 +38,7 @@ from sextant.plan._gitops.unlocated import unlocated_parts
 from sextant.plan._gitops.walk import Commit, Walker
 from sextant.plan._gitops.writer import Writer
 from sextant.plan._tools import UnavailableError
-from sextant.plan.changes.programs import TEMPORARY_PREFIX, Exit
+from sextant.plan.changes.programs import TEMPORARY_PREFIX
 from sextant.plan.model import Applied, PlanError, Refusal, Snapshot
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal
@@ -133,7 +134,7 @@ class GitOps:
             _rule_out(applied, walks.impact, writer)
             placeholders.judge(applied, walks.head, walks.base or {}, walks.impact, self._refused_in_base)
         placeholders.doubt_unexpanded(applied, walks.head, walks.impact, has_discovery="" in self._options.plugins)
-        writes = writer.result(Exit(0, ""), next(iter(walks.head)), "")
+        writes = writer.summary()
         not_checked = [*applied.not_checked, *writes.not_checked, *self._not_checked, *_unknowns(walks, applied)]
         digests = InputDigests(walks.head, walks.base or {}, self._base_root, walks.impact)
         return replace(
@@ -224,7 +225,7 @@ def _rule_out(applied: Applied, impact: Impact, writer: Writer) -> None:
     workloads = [edit for edit in impact.edits if edit.is_workload]
     beside_unrendered = [edit for edit in workloads if not writer.copy.snapshot.has_seen(SERVICES, edit.ref.namespace)]
     if all(edit.keeps_endpoints for edit in beside_unrendered if edit.old):
-        applied.unaffected.add("lost endpoints")
+        applied.unaffected.add(_gaps.LOST_ENDPOINTS)
     if demands.are_unchanged(impact):
         applied.unaffected.update(demands.CONCLUSIONS)
         if any(edit.new and edit.ref in writer.written and not edit.is_relabelling for edit in workloads):

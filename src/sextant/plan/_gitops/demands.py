@@ -8,9 +8,10 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant.api._workloads.templates import template_of
 from sextant.api.podresources import parse_list
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._gitops.impact import Edit, Impact, lasting_labels
 
-CONCLUSIONS = ("scheduling", "volume binding", "pods' classes and preemption")
+CONCLUSIONS = (_gaps.SCHEDULING, _gaps.VOLUME_BINDING, _gaps.CLASSES_AND_PREEMPTION)
 """Those of ``not_seen`` that only new demands bear on."""
 ASSUMPTION = "New pods ask no more than those they replace, so they are taken to fit, also the extra ones of a rollout."
 

@@ -11,6 +11,7 @@ from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
+from sextant.plan._gaps import UnknownDeployment
 from sextant.plan._gitops.argo import restrictions
 from sextant.plan._gitops.impact import DATA_KINDS, Impact, objects_of
 from sextant.plan._gitops.model import Rendered, RenderError, digest
@@ -51,7 +52,7 @@ def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer, i
             applied.not_checked.append(Unchecked(f"what goes with {ref}", reason, ref))
     applied.not_checked += _delete_hooks(base, writer)
     applied.not_checked += restrictions.not_evaluated(head, base, writer)
-    gaps = {gap.object for gap in applied.not_checked if gap.what == f"what {gap.object} deploys"}
+    gaps = {gap.object for gap in applied.not_checked if isinstance(gap, UnknownDeployment)}
     unchanged = [ref for ref in unchanged if ref not in gaps]
     if unchanged and writer.is_of_commit:
         _add_unchanged(applied, sorted(set(unchanged)), head, impact)
@@ -160,7 +161,7 @@ def _add_failure(applied: Applied, outcome: Outcome, before: Outcome | None) -> 
         reason = f"it fails in the base commit too: {reason}"
     if before and (changed := outcome.footprint.differences(before.footprint)):
         reason = f"the commit changes {listing(changed, 5)}, but {reason}"
-    applied.not_checked.append(Unchecked(f"what {ref} deploys", reason, ref))
+    applied.not_checked.append(UnknownDeployment.of(ref, reason))
 
 
 def _add_withheld(

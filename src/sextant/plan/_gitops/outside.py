@@ -98,7 +98,7 @@ def _needs_of(obj: JSONObject) -> Iterator[tuple[ObjectRef, str]]:
     ]
     for used in references({"metadata": obj["metadata"], "spec": spec}):
         if not used.is_optional:
-            files = (mount.get("subPath") or "" for mount in mounts if used.place == f"volume {mount['name']}")
+            files = (mount.get("subPath") or "" for mount in mounts if used.volume == mount["name"])
             yield from ((used.target, key) for key in (used.key, *files) if "/" not in str(key))
 
 

@@ -14,6 +14,7 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._api_groups import is_custom
+from sextant.plan._gaps import UnknownDeployment
 from sextant.plan._gitops.model import Policy, RenderError, Step
 from sextant.plan._gitops.pruning import Pruner
 from sextant.plan._gitops.steps import StepRunner
@@ -221,7 +222,7 @@ class Reconciliation:
             for refusal in runner.refusals:
                 if self._may_be_served(refusal):
                     reason = f"{refusal.message}, as far as can be seen here"
-                    applied.not_checked.append(Unchecked(f"what {ref} deploys", reason, refusal.object))
+                    applied.not_checked.append(Unchecked(UnknownDeployment.title(ref), reason, refusal.object))
                 else:
                     applied.refusals.append(refusal)
             is_known = ref in self._installed and ref not in self._guessed_methods
@@ -229,10 +230,10 @@ class Reconciliation:
             gaps = outcome.rendered.not_checked
             applied.not_checked += (gap for gap in gaps if not (ignores_force and gap.what == _FORCE))
         elif outcome.policy.is_suspended:
-            applied.not_checked.append(Unchecked(f"what {ref} deploys", "it is suspended", ref))
+            applied.not_checked.append(UnknownDeployment.of(ref, "it is suspended"))
         elif not outcome.error and (blocker := self._blocker(outcome)):
             reason = f"it waits for {blocker}, which is not applied"
-            applied.not_checked.append(Unchecked(f"what {ref} deploys", reason, ref))
+            applied.not_checked.append(UnknownDeployment.of(ref, reason))
 
 
 def steps_of(outcome: Outcome, *, is_new: bool) -> list[Step]:

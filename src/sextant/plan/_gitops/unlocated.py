@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._gaps import UnknownDeployment
 from sextant.plan._gitops.downloads import location
 from sextant.plan._gitops.footprint import source_folders, without_acceptances
 from sextant.plan._gitops.model import digest
@@ -37,22 +37,25 @@ async def unlocated_parts(
     unaccounted = names - _accounted_files(head, base)
     changed = sorted(name for name in unaccounted if _content(root / name) != _content(base_root / name))
 
-    def gap(what: str, ref: ObjectRef | None, suspects: list[str], cause: str) -> Unchecked:
-        reason = f"the commit changes {listing(suspects, 5)}, which it may read, but {cause}"
-        return Unchecked(what, reason, ref, digest([(name, repr(_content(root / name))) for name in suspects])[:16])
+    def reason(suspects: list[str], cause: str) -> str:
+        return f"the commit changes {listing(suspects, 5)}, which it may read, but {cause}"
 
-    gaps = []
+    def digest_of(suspects: list[str]) -> str:
+        return digest([(name, repr(_content(root / name))) for name in suspects])[:16]
+
+    gaps: list[Unchecked] = []
     named: set[str] = set()
     for outcome in doubtful:
         if suspects := changed if outcome.error else _in_namesakes(outcome, changed):
             cause = str(outcome.error or "it was rendered from another source")
-            gaps.append(gap(f"what {outcome.ref} deploys", outcome.ref, suspects, cause))
+            gaps.append(UnknownDeployment.of(outcome.ref, reason(suspects, cause), digest_of(suspects)))
             named.update(suspects)
     for url, tree in sorted(sources.trees, key=lambda source: source[0]) if changed else ():
         folders = ("",) if repository.has_url(url) else tuple(_originals(tree, names) if tree else ())
         if suspects := [name for name in changed if name.startswith(folders) and name not in named]:
             cause = f"{location(url)} is a copy of this repository's files from another commit"
-            gaps.append(gap("what a copy of the repository deploys", None, suspects, cause))
+            what = "what a copy of the repository deploys"
+            gaps.append(Unchecked(what, reason(suspects, cause), None, digest_of(suspects)))
     return gaps
 
 

@@ -18,6 +18,7 @@ from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, ResourceType
 from sextant.client.rest import APPLY_PATCH, JSON, MERGE_PATCH, STRATEGIC_PATCH, RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._gitops.kinds import Kinds
 from sextant.plan._gitops.model import Policy
@@ -26,12 +27,12 @@ from sextant.plan.changes.discovery import served
 from sextant.plan.changes.front import Front, WriteRequest
 from sextant.plan.changes.inferred_release import managed_part
 from sextant.plan.changes.refusals import refusal_of, with_fixed_fields, with_mistyped_fields
-from sextant.plan.model import Refusal
+from sextant.plan.model import Refusal, RefusedBy
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal
 from sextant.wire.http.messages import Headers, Peer, Request
 
-UNKNOWN_API = "unknown API"
+UNKNOWN_API: RefusedBy = "unknown API"
 OUTSIDE = Policy("outside-the-repository")
 _UPDATED_IN_PLACE = ("CustomResourceDefinition", "Namespace")
 _MAX_ANNOTATION_BYTES = 256 << 10
@@ -58,7 +59,7 @@ class Writer(Front):
         return super()._redacted(write, old)
 
     def assume(self, caveat: str, ref: ObjectRef) -> None:
-        is_about_reading = isinstance(caveat, SkippedCheck) and caveat.what == "objects that could not be read"
+        is_about_reading = isinstance(caveat, SkippedCheck) and caveat.what == _gaps.UNREAD_OBJECTS
         if not (self.is_of_commit and is_about_reading):  # the base commit says which objects exist
             super().assume(caveat, ref)
 

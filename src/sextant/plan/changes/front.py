@@ -6,7 +6,7 @@ It has the source's version and APIs, records what is written and refused, and l
 import asyncio
 import base64
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -29,6 +29,7 @@ from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
+from sextant.plan import _gaps
 from sextant.plan._caveats import SkippedCheck, extended
 from sextant.plan._names import located
 from sextant.plan.changes import programs
@@ -44,7 +45,7 @@ from sextant.plan.changes.refusals import (
     without_documents,
 )
 from sextant.plan.copy.skew import is_source_newer
-from sextant.plan.model import Applied, PlanError, Refusal
+from sextant.plan.model import Applied, PlanError, Refusal, RefusedBy
 from sextant.plan.redaction import Redactor, key_pair_warning
 from sextant.plan.rehearsal import Rehearsal
 from sextant.simulation.cluster import ADMIN
@@ -58,7 +59,7 @@ _MISUSE = re.compile(r"unknown flag|the provided selector|no objects passed to a
 _UNKNOWN_FIELD = re.compile(r'unknown field "[^"]*"|\S+ field not declared in schema')
 _BASE64 = re.compile(r"[A-Za-z0-9+/]+=*")
 _UNSEEN = SkippedCheck.of(
-    "objects that could not be read", "These objects could not be read, so they count as created, but may already exist"
+    _gaps.UNREAD_OBJECTS, "These objects could not be read, so they count as created, but may already exist"
 )
 _UNALLOCATED = SkippedCheck.of(
     "fixed ports and addresses",
@@ -101,7 +102,7 @@ class Front:
         self._failure: Exception | None = None
         self._is_aborted = asyncio.Event()
 
-    async def run(self, program: str, arguments: Sequence[str], stdin: bytes = b"") -> programs.Exit:
+    async def run(self, program: RefusedBy, arguments: Sequence[str], stdin: bytes = b"") -> programs.Exit:
         """Run a program against the copy, until it exits or ``abort`` is called."""
         pki = self.copy.cluster.pki
         pair, user = pki.server(), pki.admin()
@@ -139,7 +140,7 @@ class Front:
     def assume(self, caveat: str, ref: ObjectRef) -> None:
         self._assumptions.setdefault(caveat, set()).add(ref)
 
-    def result(self, ended: programs.Exit, whole: ObjectRef, program: str) -> Applied:
+    def result(self, ended: programs.Exit, whole: ObjectRef, program: RefusedBy) -> Applied:
         """Sum up the run. A failure that no object explains is a refusal of ``whole`` by ``program``."""
         if ended.code > 1 or (ended.code and _MISUSE.match(ended.error)):
             reason = self.redactor.scrub(without_documents(ended.error))
@@ -149,6 +150,10 @@ class Front:
             raise_if_disconnected(program, ended.output)
             refusals = [*self._earlier_refusals, *self.refusals.values(), *refusals_in(ended.output)]
             refusals = refusals or [Refusal(whole, program, without_documents(ended.error))]
+        return self.summary(refusals)
+
+    def summary(self, refusals: Iterable[Refusal] = ()) -> Applied:
+        """Return what was written and assumed so far."""
         return Applied(
             [replace(refusal, message=self.redactor.scrub(refusal.message)) for refusal in dict.fromkeys(refusals)],
             self.written,

@@ -13,9 +13,9 @@ from sextant.apimachinery.schema.decoding import DecodeError
 from sextant.apimachinery.status import StatusError, bad_request
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
-from sextant.plan.model import PlanError, Refusal
+from sextant.plan.model import PlanError, Refusal, RefusedBy
 
-_CAUSES = {
+_CAUSES: dict[RefusedBy, str] = {
     "policy": r"AdmissionPolicy|^policy '",
     "Pod Security": r"violates PodSecurity",
     "quota": r"(exceeded|failed|insufficient) quota",
@@ -25,6 +25,7 @@ _CAUSES = {
     "field ownership": r"^Apply failed with \d+ conflict",
     "missing namespace": r'^namespaces "[^"]*" not found',
 }
+_BY_STATUS: dict[int, RefusedBy] = {403: "admission", 409: "conflict"}
 _UNKNOWN_KIND = re.compile(
     r'name: "([^"]*)" namespace: "([^"]*)" from "[^"]*": no matches for kind "([^"]*)" in version "([^"]*)"'
 )
@@ -122,7 +123,7 @@ def refusal_of(ref: ObjectRef, error: StatusError) -> Refusal:
     raise_if_internal(ref, error)
     causes = [cause["message"] for cause in error.details.get("causes") or () if error.code == 429]
     message = " ".join([_without_large_values(str(error)), *causes])
-    otherwise = {403: "admission", 409: "conflict"}.get(error.code, "validation")
+    otherwise = _BY_STATUS.get(error.code, "validation")
     by = next((by for by, pattern in _CAUSES.items() if re.search(pattern, message)), otherwise)
     return Refusal(ref, by, without_documents(message))
 

@@ -17,6 +17,7 @@ from sextant.apimachinery import meta
 from sextant.client.resources import NAMESPACES
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.regex import Regex
+from sextant.plan import _gaps
 from sextant.plan._api_groups import is_custom
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._deployers import not_rendered
@@ -37,7 +38,6 @@ _ACCESS_SETTING = re.compile(
 )
 """The settings of Flux and Argo CD that can stop a deployment, and that rendering it does not put to the test."""
 _OWN_ADDRESS = re.compile(r"spec\.(url|ref)\b")
-_SCHEMAS = "custom resources' schemas"
 _FREE_FORM = re.compile(
     r"spec\.(values|postBuild\.substitute|chart\.spec\.version|ref\.(tag|digest|semver|commit)"
     r"|sources?(\[[^\]]*\])?\.(targetRevision|helm\.(values|valuesObject)|kustomize\.images))\b"
@@ -53,7 +53,8 @@ def not_checked(
     transition: Transition, report: Report, undecided: Collection[ObjectRef], caveats: Collection[str]
 ) -> list[Unchecked]:
     """Add to the report's own list. ``undecided`` are the workloads whose pods wait for something that was not run."""
-    explained = {one.object for one in report.not_checked if one.what in ("node autoscaling", "namespace labels")}
+    explaining = (_gaps.NODE_AUTOSCALING, _gaps.NAMESPACE_LABELS)
+    explained = {one.object for one in report.not_checked if one.what in explaining}
     unseen = (gap for gap in needed_but_unseen(transition) if gap.what not in transition.applied.unaffected)
     found = [*report.not_checked, *unseen, *_left_to_controllers(transition, report)]
     found += (
@@ -65,7 +66,9 @@ def not_checked(
     if is_source_too_old(transition.source) and any(map(_sets_built_in_fields, report.changes)):
         found.append(Unchecked("fields too new for the cluster", f"it was taken to have the fields of {VERSIONS[0]}"))
     for caveat in caveats:
-        if isinstance(caveat, SkippedCheck) and (caveat.what != _SCHEMAS or _needs_schema(transition, report, caveat)):
+        if not isinstance(caveat, SkippedCheck):
+            continue
+        if caveat.what != _gaps.SCHEMAS or _needs_schema(transition, report, caveat.group_resource):
             found.append(Unchecked(caveat.what, str(caveat)))
     return list(dict.fromkeys(found))
 
@@ -118,9 +121,9 @@ def _lasting(write: Write, old: JSONObject | None, new: JSONObject | None, scrub
     return scrub(msgspec.json.encode([ref, write.action, fields]).decode())
 
 
-def _needs_schema(transition: Transition, report: Report, caveat: str) -> bool:
-    """Whether the schema that a caveat names could refuse the change."""
-    kinds = {(one.group, one.kind) for one in transition.source.served if f" {one.group_resource} " in caveat}
+def _needs_schema(transition: Transition, report: Report, group_resource: str) -> bool:
+    """Whether a resource's unknown schema could refuse the change."""
+    kinds = {(one.group, one.kind) for one in transition.source.served if one.group_resource == group_resource}
     writes = [write for write in report.changes if (write.object.group, write.object.kind) in kinds]
     hooks = (obj for old, _, obj in transition.updates if not old and is_hook(obj))
     if any((ObjectRef.of(obj).group, obj["kind"]) in kinds for obj in hooks):

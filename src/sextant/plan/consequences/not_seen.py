@@ -8,39 +8,41 @@ from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, NODES, PERSISTENTVOLUMES
+from sextant.client.resources import NAMESPACES, NODES
+from sextant.plan import _gaps
 from sextant.plan._api_groups import is_custom
+from sextant.plan._caveats import Caveat
 from sextant.plan.consequences.transition import Transition
 from sextant.plan.model import Snapshot
 from sextant.plan.report import NOT_COPIED, Unchecked, Unseen
 
 _CONCLUSIONS = {
-    "scheduling": "nodes",
+    _gaps.SCHEDULING: "nodes",
     "missing Secrets and keys": "secrets",
     "missing ConfigMaps and ServiceAccounts": "configmaps serviceaccounts",
-    "volume binding": "persistentvolumes persistentvolumeclaims storageclasses",
-    "pods' classes and preemption": "priorityclasses runtimeclasses",
-    "custom resources' schemas": "customresourcedefinitions",
+    _gaps.VOLUME_BINDING: "persistentvolumes persistentvolumeclaims storageclasses",
+    _gaps.CLASSES_AND_PREEMPTION: "priorityclasses runtimeclasses",
+    _gaps.SCHEMAS: "customresourcedefinitions",
     "admission policies": "validatingadmissionpolicies validatingadmissionpolicybindings",
     "webhooks": "validatingwebhookconfigurations mutatingwebhookconfigurations",
     "Pod Security": "namespaces",
     "quotas and limit ranges": "resourcequotas limitranges",
     "disruption budgets": "poddisruptionbudgets",
     "restarts": "pods deployments replicasets statefulsets daemonsets controllerrevisions",
-    "lost endpoints": "services endpointslices ingresses httproutes",
+    _gaps.LOST_ENDPOINTS: "services endpointslices ingresses httproutes",
 }
 _BY_RESOURCE = {plural: conclusion for conclusion, plurals in _CONCLUSIONS.items() for plural in plurals.split()}
 _OTHER = "changes to such objects"
 _ROOM = "how much room the nodes have left"
 _CUSTOM = "a custom resource"
 _NEEDED_FOR = {
-    "scheduling": {"Pod"},
+    _gaps.SCHEDULING: {"Pod"},
     _ROOM: {"Pod"},
     "missing Secrets and keys": {"Secret"},
     "missing ConfigMaps and ServiceAccounts": {"ConfigMap", "ServiceAccount"},
-    "volume binding": {"PersistentVolumeClaim"},
-    "pods' classes and preemption": {"PriorityClass", "RuntimeClass"},
-    "custom resources' schemas": {_CUSTOM},
+    _gaps.VOLUME_BINDING: {"PersistentVolumeClaim"},
+    _gaps.CLASSES_AND_PREEMPTION: {"PriorityClass", "RuntimeClass"},
+    _gaps.SCHEMAS: {_CUSTOM},
     "Pod Security": {"Pod", "CronJob"},
     "disruption budgets": {"Node"},
     _OTHER: set(),  # a write to one is named by itself
@@ -51,16 +53,11 @@ _NAMED_BY_PODS = {
     "priorityClassName": "PriorityClass",
     "runtimeClassName": "RuntimeClass",
 }
-_REPETITIONS = {
-    "Nodes could not be read": NODES,
-    "PersistentVolumes could not be read": PERSISTENTVOLUMES,
-    "The schema of": CUSTOMRESOURCEDEFINITIONS,
-}
 
 
 def is_repetition(caveat: str, snapshot: Snapshot) -> bool:
     """Whether a caveat of the copy says no more than ``not_seen`` does."""
-    return any(caveat.startswith(start) and not snapshot.has_seen(resource) for start, resource in _REPETITIONS.items())
+    return isinstance(caveat, Caveat) and caveat.unread is not None and not snapshot.has_seen(caveat.unread)
 
 
 def needed_but_unseen(transition: Transition) -> Iterator[Unchecked]:

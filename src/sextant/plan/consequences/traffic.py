@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.findings import Code, ObjectRef
 from sextant._diagnosis.pods import declared_ports, is_ready
 from sextant._diagnosis.rules import api_extension, gateway, ingress, route_backend
 from sextant._diagnosis.services import (
@@ -159,9 +159,7 @@ def _check_references(transition: Transition, report: Report, producers: Produce
     """Report dangling references. What a missing class or certificate does is up to the route's controller."""
     for rule in (route_backend, api_extension, gateway, ingress):
         for finding, is_new in transition.findings(rule.check):
-            is_status = rule is not route_backend and not any(
-                text in finding.cause for text in ("not exist", "no ready")
-            )
+            is_status = rule is not route_backend and finding.code is not Code.BROKEN_REFERENCE
             if is_status or not remaining(transition.after, finding.object):
                 continue
             services = {ref for ref in (*finding.affected, *finding.depends_on) if ref.kind == "Service"}

@@ -60,9 +60,16 @@ def is_serving(pod: JSONObject | None) -> bool:
 
 def disruption(pod: JSONObject) -> str:
     """Return why a pod was stopped against its controller's will, or ""."""
-    reason = (condition(pod, "DisruptionTarget", "True") or {}).get("reason", "")
-    verb = "preempted on" if reason.startswith("Preemption") else "evicted from"
-    return f"{verb} node {pod['spec'].get('nodeName')}" if reason else ""
+    verb = "preempted on" if was_preempted(pod) else "evicted from"
+    return f"{verb} node {pod['spec'].get('nodeName')}" if _disruption_reason(pod) else ""
+
+
+def was_preempted(pod: JSONObject) -> bool:
+    return _disruption_reason(pod).startswith("Preemption")
+
+
+def _disruption_reason(pod: JSONObject) -> str:
+    return str((condition(pod, "DisruptionTarget", "True") or {}).get("reason", ""))
 
 
 def owner_of(state: State, obj: JSONObject) -> ObjectRef:

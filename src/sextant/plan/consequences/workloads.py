@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.findings import Code, Finding, ObjectRef
 from sextant._diagnosis.pods import Reference, is_live, phase, required_references, status_of
 from sextant._diagnosis.rules import (
     container_start,
@@ -20,6 +20,7 @@ from sextant.api._workloads.rollout import condition, find_problem, is_rolled_ou
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._api_groups import is_custom
 from sextant.plan.consequences import _devices, _stand_ins
 from sextant.plan.consequences.not_run import Producers
@@ -32,6 +33,7 @@ from sextant.plan.consequences.transition import (
     owner_of,
     pods_by_owner,
     remaining,
+    was_preempted,
 )
 from sextant.plan.report import Entry, Report, Unchecked
 
@@ -64,10 +66,10 @@ def check(transition: Transition, report: Report) -> set[ObjectRef]:
             reported.update((ref, target) for target in _devices.missing_objects(transition, finding))
             gated = "" if finding.severity == "error" else _GATED
             autoscaling = _stand_ins.no_scale_up(transition, finding)
-            if autoscaling.doubt and finding.cause.startswith("cannot be scheduled"):
+            if autoscaling.doubt and finding.code is Code.UNSCHEDULABLE:
                 undecided.add(ref)
                 report.notes.append(Entry("pods", ref, finding.cause, ("A node autoscaler may add a node for it.",)))
-                report.not_checked.append(Unchecked("node autoscaling", autoscaling.doubt, ref))
+                report.not_checked.append(Unchecked(_gaps.NODE_AUTOSCALING, autoscaling.doubt, ref))
             elif doubt := _devices.doubt(transition, finding):
                 report.notes.append(Entry("pods", ref, finding.cause))
                 report.not_checked.append(Unchecked("devices", doubt, ref))
@@ -167,7 +169,7 @@ def _circumstances(transition: Transition, ref: ObjectRef) -> Iterator[str]:
         yield f"{'The rollout is stuck' if fields else 'It ends'} with {ready} of {desired_pods(obj)} pods ready."
     if not (turnover and turnover.stopped):  # otherwise its restart names them
         yield from fields[:3]
-    elif any(disruption(pod).startswith("preempted") for pod in turnover.stopped.values()):
+    elif any(map(was_preempted, turnover.stopped.values())):
         yield "Its pods were preempted by pods of higher priority."
 
 
@@ -212,9 +214,9 @@ def _missing(state: State) -> Iterator[tuple[ObjectRef, ObjectRef, str]]:
 
 def _requirements(obj: JSONObject) -> Iterator[Reference]:
     spec = template_of(obj)["spec"]
-    replaced = {f"volume {meta.name(claim)}" for claim in obj["spec"].get("volumeClaimTemplates") or ()}
+    replaced = {meta.name(claim) for claim in obj["spec"].get("volumeClaimTemplates") or ()}
     for reference in required_references({"metadata": obj["metadata"], "spec": spec}):
-        if reference.place not in replaced:
+        if reference.volume not in replaced:
             yield reference
     yield from _devices.references(obj)
     for kind, namespace, field in (

@@ -16,6 +16,7 @@ from sextant.apiserver.server import ApiServer
 from sextant.client import resources
 from sextant.client.resources import CONFIGMAPS, PODS, SECRETS, ResourceType
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._observations import Observations
 from sextant.plan.copy.mirror import Mirror
@@ -115,11 +116,9 @@ class _WriteCaveats(BasePlugin):
     async def validate(self, request: AdmissionRequest) -> None:
         name, version = request.registered.group_resource, request.registered.resource.version
         if name in self._schemaless:
-            self._note(
-                SkippedCheck.of(
-                    "custom resources' schemas", f"The schema of {name} is unknown: they were not validated."
-                )
-            )
+            text = f"The schema of {name} is unknown: they were not validated."
+            unread = resources.CUSTOMRESOURCEDEFINITIONS
+            self._note(SkippedCheck.of(_gaps.SCHEMAS, text, group_resource=name, unread=unread))
         elif name in self._converted and version != self._copied_versions.get(name, version):
             self._note(f"The conversion webhook of {name} was not called: {version} may show changes that are none.")
         elif name == "pods" and f"{request.namespace}/{request.name}" in self._other_pods:

@@ -26,7 +26,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
-from sextant.plan._caveats import SkippedCheck
+from sextant.plan._caveats import Caveat, SkippedCheck
 from sextant.plan.copy._devices import allocation_gap
 from sextant.plan.copy._disks import is_exclusive
 from sextant.plan.copy._nodes import fargate
@@ -277,7 +277,11 @@ class Kubelets(StandIn):
         if self._snapshot.other_pods is None:
             note("The pods of other namespaces could not be read: nodes may have less room than assumed.")
         if claims_of_pod(pod) and not self._snapshot.has_seen(PERSISTENTVOLUMES):
-            note("PersistentVolumes could not be read: every node is assumed to reach them.")
+            note(
+                Caveat.for_lack_of(
+                    PERSISTENTVOLUMES, "PersistentVolumes could not be read: every node is assumed to reach them."
+                )
+            )
 
 
 def _owner(pod: JSONObject) -> str:

@@ -15,6 +15,7 @@ from sextant.controllers.volumes.binder import PROVISIONER, SELECTED_NODE
 from sextant.controllers.volumes.provisioner import HOSTNAME, PROVISIONED_BY
 from sextant.controllers.volumes.provisioner import NAME as LOCAL_PROVISIONER
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._caveats import Caveat
 from sextant.plan.copy.assumptions import Assumptions
 
 _ZONE = "topology.kubernetes.io/zone"
@@ -179,7 +180,9 @@ class BlindScheduler(StandIn):
 
     async def reconcile(self, pod: JSONObject) -> None:
         if not (pod["spec"].get("nodeName") or pod["spec"].get("schedulingGates") or meta.deletion_timestamp(pod)):
-            self._assumptions.note("Nodes could not be read: every new pod is assumed to fit on one.")
+            self._assumptions.note(
+                Caveat.for_lack_of(NODES, "Nodes could not be read: every new pod is assumed to fit on one.")
+            )
             target = {"kind": "Node", "name": target_node(pod) or min(self._stores[NODES].keys())}
             binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": meta.name(pod)}, "target": target}
             await self._client.post_subresource(PODS, meta.name(pod), "binding", binding, meta.namespace(pod))

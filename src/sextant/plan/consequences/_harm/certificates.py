@@ -79,7 +79,7 @@ def _issued(state: State) -> dict[ObjectRef, JSONObject]:
 def _mounted_secrets(state: State, callee: _Callee) -> list[ObjectRef]:
     service = state.find(callee.service)
     used = (one for pod in (backend_samples(state, service) if service else ()) for one in references(pod))
-    return sorted({one.target for one in used if one.target.kind == "Secret" and one.place.startswith("volume")})
+    return sorted({one.target for one in used if one.target.kind == "Secret" and one.volume})
 
 
 def _uncovered(state: State, secrets: list[ObjectRef], host: str) -> str:

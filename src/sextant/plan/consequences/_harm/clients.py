@@ -7,8 +7,8 @@ led to a Service before, or replaces one that did.
 import re
 from collections.abc import Iterator
 
-from sextant._diagnosis.calls import Call, Resolver, calls
-from sextant._diagnosis.findings import Evidence, ObjectRef
+from sextant._diagnosis.calls import Call, Origin, Resolver, calls
+from sextant._diagnosis.findings import Code, Evidence, ObjectRef
 from sextant._diagnosis.pods import containers, workload
 from sextant._diagnosis.rules import host_name
 from sextant._diagnosis.services import backends, is_headless, port_names, service_port
@@ -56,7 +56,7 @@ def reduced_services(comparison: Comparison) -> Iterator[ObjectRef]:
 
 
 def _place(call: Call) -> str:
-    return "a file" if _is_in_file(call) else call.evidence.text.partition(" names ")[0]
+    return "a file" if _is_in_file(call) else call.origin.place or call.evidence.text
 
 
 def _is_in_file(call: Call) -> bool:
@@ -94,9 +94,10 @@ def _bare_hosts(state: State, client: ObjectRef) -> Iterator[Call]:
                 words = [word for word in words if ".svc" in word or ":" in word]
             for address in filter(None, (_ADDRESS.fullmatch(word) for word in words if is_host or ".svc" in word)):
                 service, member = resolver.resolve(address[2], address[1] or client.namespace)
-                evidence = Evidence("spec", f"{setting} of {container.title} names {address[0]}")
+                origin = Origin(f"{setting} of {container.title}")
+                evidence = Evidence("spec", f"{origin.place} names {address[0]}")
                 port = int(address[3]) if address[3] else None
-                yield Call((pod,), address[2], port, service, evidence, member, is_tentative=True)
+                yield Call((pod,), address[2], port, service, evidence, member, is_tentative=True, origin=origin)
 
 
 def _leads_somewhere(state: State, target: ObjectRef, port: int | None) -> bool:
@@ -114,7 +115,7 @@ def _taken_away(comparison: Comparison, client: ObjectRef, target: ObjectRef, ca
     is_used = call.evidence.object is not None and not _is_in_file(call) and not is_own
     is_certain = is_used and _leads_somewhere(before, target, call.port)
     if not new:
-        hints = (hint.text for hint in near_misses(after, target) if "another namespace" not in hint.text)
+        hints = (hint.text for hint in near_misses(after, target) if hint.code is not Code.IN_OTHER_NAMESPACE)
         message = f"it connects to {call.host}, but {target} is deleted"
         doubt = comparison.producer_of(target)
         yield harm(
@@ -131,5 +132,5 @@ def _nameless_members(state: State) -> Iterator[Harm]:
     for call in state.derived(calls):
         if call.service and call.member and (reason := host_name.unresolvable(state, call, call.service)):
             message = f"it connects to {call.host}, which does not resolve: {reason[0]}"
-            if "cluster domain" not in message:  # which is unknown
+            if reason[0] != host_name.UNUSUAL_DOMAIN:  # the cluster's domain is unknown
                 yield harm("connection", workload(state, call.pod), message, call.evidence.text, reason[1])

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
-from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.findings import Code, Finding
 from sextant._diagnosis.rule import Check
 from sextant._diagnosis.rules import (
     autoscaler,
@@ -38,7 +38,7 @@ _RULES: tuple[tuple[Check, Category, tuple[str, ...]], ...] = (
     (autoscaler.check, "scale", ("error",)),
 )
 """Each rule, its category, and the severities that are certain."""
-_LEFT_OUT = re.compile(r"its targetPort|it cannot scale|it wants more")
+_LEFT_OUT = (Code.WRONG_TARGET_PORT, Code.NEEDS_METRICS)
 """What ``traffic`` reports, and what only reflects that the copy has no metrics."""
 
 
@@ -60,5 +60,5 @@ def _apply(rule: Check, category: Category, certain: tuple[str, ...], state: Sta
             and not state.has_read(one.object.kind, one.object.namespace)
             for one in finding.evidence
         )  # fmt: skip
-        if not is_unseen and not _LEFT_OUT.match(finding.cause):
+        if not is_unseen and finding.code not in _LEFT_OUT:
             yield from_finding(category, finding, is_certain=finding.severity in certain)

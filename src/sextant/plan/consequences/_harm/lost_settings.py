@@ -87,18 +87,18 @@ def _lost_keys(comparison: Comparison, revision: Revision) -> Iterator[Harm]:
     """Report the files that vanish from a mounted ConfigMap or Secret, or become empty. No kubelet minds that."""
     if not revision.old:
         return
-    former = {used.place: used.target for used in references(revision.old)}
+    former = {used.volume: used.target for used in references(revision.old)}
     mounts = [mount for one in containers(revision.new) for mount in one.spec.get("volumeMounts") or ()]
-    whole = {f"volume {mount['name']}" for mount in mounts if not mount.get("subPath")}
-    current = group((used.place, used) for used in references(revision.new) if used.place.startswith("volume"))
-    for place, (used, *others) in current.items():
-        old = comparison.before.find(former.get(place, used.target)) if not others else None
+    whole = {mount["name"] for mount in mounts if not mount.get("subPath")}
+    current = group((used.volume, used) for used in references(revision.new) if used.volume)
+    for volume, (used, *others) in current.items():
+        old = comparison.before.find(former.get(volume, used.target)) if not others else None
         new = comparison.after.find(used.target)
         if not old or not (new or used.is_optional) or not comparison.before.has_read(old["kind"], meta.namespace(old)):
             continue
         had = [key for key, text in (old.get("data") or {}).items() if text.strip() not in ("", "{}")]
         has = {key: text for part in ("data", "binaryData") for key, text in ((new or {}).get(part) or {}).items()}
-        if place in whole and not used.key and (lost := [key for key in had if key not in has]):
+        if volume in whole and not used.key and (lost := [key for key in had if key not in has]):
             message = f"{used.target}, which it mounts, loses the key {listing(lost)}"
             yield harm("setting", revision.ref, message, f"Its keys now: {listing(has)}.")
         if emptied := [key for key in had if key in has and has[key].strip() in ("", "{}", "null")]:
@@ -110,12 +110,12 @@ def _not_restarted(comparison: Comparison, revision: Revision) -> Iterator[Harm]
     if not _keeps_running(comparison, revision):
         return
     mounts = (mount for one in containers(revision.new) for mount in one.spec.get("volumeMounts") or ())
-    files = group((f"volume {mount['name']}", mount["subPath"]) for mount in mounts if mount.get("subPath"))
+    files = group((mount["name"], mount["subPath"]) for mount in mounts if mount.get("subPath"))
     for used in references(revision.new):
         old, new = (
             (state.find(used.target) or {}).get("data") or {} for state in (comparison.before, comparison.after)
         )
-        keys = files.get(used.place, []) if used.place.startswith("volume") else [used.key] if used.key else list(old)
+        keys = files.get(used.volume, []) if used.volume else [used.key] if used.key else list(old)
         if changed := [key for key in keys if key in old and key in new and old[key] != new[key]]:
             message = f"its pods do not restart, so they keep the old {listing(changed)} of {used.target}"
             yield harm("setting", revision.ref, message)

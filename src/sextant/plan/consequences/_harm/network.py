@@ -84,16 +84,17 @@ def _narrowed_egress(before: State, after: State) -> Iterator[Harm]:
     for pod, *_ in after.derived(replica_groups):
         ref, has = workload(after, pod), _destinations(after, pod)
         lost = [
-            f"{peer} on {port}"
+            (peer, port)
             for peer, port in sorted(_destinations(before, former[ref]) if ref in former else ())
             if has.isdisjoint((one, other) for one in (peer, _ANYWHERE) for other in (port, _ANY_PORT))
         ]
         if lost:
             policy = ObjectRef.of(network_policy.policies_of(after, pod, "Egress")[0])
-            losses.append(((policy, listing(lost), _evidence(after, pod, "Egress")), ref))
+            losses.append(((policy, tuple(lost), _evidence(after, pod, "Egress")), ref))
     for (policy, paths, evidence), clients in group(losses).items():
-        was_free = paths == f"{_ANYWHERE} on {_ANY_PORT}"
-        loss = "may now connect only to what is allowed" if was_free else f"may no longer connect to {paths}"
+        was_free = paths == ((_ANYWHERE, _ANY_PORT),)
+        named = listing(f"{peer} on {port}" for peer, port in paths)
+        loss = "may now connect only to what is allowed" if was_free else f"may no longer connect to {named}"
         yield harm("connection", policy, f"{listing(sorted(clients))} {loss}", *evidence)
 
 

@@ -10,7 +10,7 @@ from sextant.apimachinery import meta
 from sextant.plan._api_groups import is_custom
 from sextant.plan._flattening import flattened
 from sextant.plan.consequences._harm.comparison import Comparison, Harm, harm, next_pods
-from sextant.plan.consequences._harm.settings import scripts_of, settings_of
+from sextant.plan.consequences._harm.settings import OWN_COMMAND, scripts_of, settings_of
 
 _NAMING_WORDS = {"ConfigMap": ("config",), "Secret": ("secret", "cert"), "ServiceAccount": ("account",)}
 """What the name of a setting contains if its value is an object's name."""
@@ -65,7 +65,7 @@ def _still_commanded(comparison: Comparison, deleted: set[ObjectRef]) -> Iterato
     for one in comparison.workloads if deleted else ():
         for container in containers(one.new):
             for place, text in scripts_of(comparison.after, container).items():
-                is_entrypoint = place == "its command" and "kubectl" in container.image_name
+                is_entrypoint = place == OWN_COMMAND and "kubectl" in container.image_name
                 named = _commanded(f"kubectl {text}" if is_entrypoint else text, one.ref.namespace)
                 for target in sorted(deleted.intersection(named)):
                     yield harm("setting", one.ref, f"{container.title}: {place} still names {target}, which is deleted")

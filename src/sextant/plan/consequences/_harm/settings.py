@@ -14,6 +14,7 @@ from sextant.foundation import yamlio
 from sextant.foundation._secrets import mask_options
 from sextant.plan._flattening import flattened
 
+OWN_COMMAND = "its command"
 PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
 MAX_TEXT = 1 << 16
 UNKNOWN = "(set)"
@@ -102,7 +103,7 @@ def scripts_of(state: State, container: Container) -> dict[str, str]:
     actions = {probe: container.spec.get(probe) for probe in PROBES} | (container.spec.get("lifecycle") or {})
     commands = {name: one["exec"] for name, one in actions.items() if isinstance(one, dict) and "exec" in one}
     return {
-        "its command": " ".join(arguments_of(container)),
+        OWN_COMMAND: " ".join(arguments_of(container)),
         **{f"its {name}": " ".join(one.get("command") or ()) for name, one in commands.items()},
         **{f"variable {one['name']}": one.get("value") or "" for one in container.spec.get("env") or ()},
         **{f"the file {key}": text[:MAX_TEXT] for _, key, _, text in mounted_keys(state, container)},

@@ -14,6 +14,7 @@ from sextant._diagnosis.snapshot import group
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan import _gaps
 from sextant.plan._names import located
 from sextant.plan._policies.expressions import Validations
 from sextant.plan._policies.matching import matches_constraints
@@ -24,7 +25,6 @@ from sextant.plan.consequences._listeners import undecided_routes
 from sextant.plan.consequences.transition import Transition
 from sextant.plan.report import Report, Unchecked
 
-_WHAT = "namespace labels"
 _Doubts = Iterator[tuple[Unchecked, set[str]]]
 """Gaps, each with the selectors of which one has to match."""
 
@@ -107,4 +107,4 @@ def _may_refuse(policy: JSONObject, scopes: list[JSONObject], request: Request, 
 
 
 def _gap(ref: ObjectRef, risk: str, namespace: str) -> Unchecked:
-    return Unchecked(_WHAT, f"{risk}: {unknown_labels(namespace)}", ref)
+    return Unchecked(_gaps.NAMESPACE_LABELS, f"{risk}: {unknown_labels(namespace)}", ref)
