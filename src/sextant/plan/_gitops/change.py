@@ -21,12 +21,13 @@ from sextant.plan._gitops.argo.applications import Applications
 from sextant.plan._gitops.base_cluster import BaseCluster, empty_cluster
 from sextant.plan._gitops.cache import RenderingCache
 from sextant.plan._gitops.entry import EntryFolder, is_new_root
-from sextant.plan._gitops.findings import InputDigests, add_findings, names
+from sextant.plan._gitops.findings import add_findings, names
 from sextant.plan._gitops.flux.artifacts import ArtifactGenerators
 from sextant.plan._gitops.flux.kustomizations import Kustomizations
 from sextant.plan._gitops.flux.releases import HelmReleases
 from sextant.plan._gitops.flux.specs import SOURCE_GROUP
 from sextant.plan._gitops.impact import Impact
+from sextant.plan._gitops.input_digests import InputDigests
 from sextant.plan._gitops.kinds import Kinds
 from sextant.plan._gitops.model import Controller, RenderError
 from sextant.plan._gitops.reconciliation import Reconciliation

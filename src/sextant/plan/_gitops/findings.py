@@ -1,20 +1,27 @@
-"""What the walks themselves show: parts that do not render, cannot be rendered here, or lose what they need."""
+"""Reports what comparing the rendered base commit with the rendered head commit shows, apart from the writes.
+
+An *owner* is an object that deploys others: a Flux Kustomization or HelmRelease, or an Argo CD Application. Rendering a
+commit gives each owner an ``Outcome``, which has its objects or else an error. A single object can also be *withheld*,
+if its final form is unknown, as that of an encrypted one is.
+
+What is not rendered cannot be judged. How that is reported depends on whether the commit touches it:
+
+- An owner that the commit breaks is a refusal, which fails the plan.
+- An unrendered part that the commit changes, or may affect, is a gap, which makes the plan incomplete.
+- An unrendered part that the commit leaves alone is only named in a caveat.
+"""
 
 from collections.abc import Iterator
-from functools import cached_property
-from pathlib import Path
-
-import msgspec
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
-from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
 from sextant.plan._gaps import UnknownDeployment
 from sextant.plan._gitops.argo import restrictions
-from sextant.plan._gitops.impact import DATA_KINDS, Impact, objects_of
-from sextant.plan._gitops.model import Rendered, RenderError, digest
+from sextant.plan._gitops.impact import DATA_KINDS, Impact
+from sextant.plan._gitops.input_digests import declared_inputs
+from sextant.plan._gitops.model import Rendered, RenderError, Withheld, digest
 from sextant.plan._gitops.secrets import is_encrypted
 from sextant.plan._gitops.walk import Commit, Outcome, unrendered_changes
 from sextant.plan._gitops.writer import Writer
@@ -26,176 +33,180 @@ _UNAFFECTED = "These could not be rendered, and are taken to be unaffected, sinc
 
 
 def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer, impact: Impact) -> None:
-    """Add the findings once the commit is applied. A part that was left out is a gap if the commit can affect it."""
-    unchanged: list[ObjectRef] = []
-    is_complete = not writer.is_of_commit and not unrendered_changes(head, base)
-    for ref, outcome in head.items():
-        before = base.get(ref)
-        if outcome.error and outcome.is_same(before):
-            unchanged.append(ref)
-        elif outcome.error:
-            _add_failure(applied, outcome, before)
-        elif before and before.error and writer.is_of_commit:
-            reason = f"its objects count as new, since the base commit's were not rendered: {before.error}"
-            applied.not_checked.append(Unchecked(f"the upgrade of {ref}", reason, ref))
-        earlier = before.rendered if before else Rendered()
-        applied.notes += (note for note in outcome.rendered.notes if note not in earlier.notes)
-        applied.not_checked += _dropped_fields(outcome, earlier, writer)
-        if outcome.rendered.joined and not outcome.is_same(before):
-            former = "\n---".join(earlier.joined.values())
-            report_shadowed(applied, writer, outcome.rendered.joined, former, outcome.policy.namespace)
-        unchanged += _add_withheld(applied, outcome, earlier, head, base, writer)
-        _add_missing(applied, outcome, before, head, writer, is_complete=is_complete)
-    for ref, before in base.items():
-        if writer.is_of_commit and writer.written.get(ref) == "deleted" and (before.error or before.rendered.withheld):
-            reason = str(before.error or before.rendered.withheld[0].reason)
-            applied.not_checked.append(Unchecked(f"what goes with {ref}", reason, ref))
-    applied.not_checked += _delete_hooks(base, writer)
-    applied.not_checked += restrictions.not_evaluated(head, base, writer)
-    gaps = {gap.object for gap in applied.not_checked if isinstance(gap, UnknownDeployment)}
-    unchanged = [ref for ref in unchanged if ref not in gaps]
-    if unchanged and writer.is_of_commit:
-        _add_unchanged(applied, sorted(set(unchanged)), head, impact)
-    elif assumed := [ref for ref in unchanged if ref in head and head[ref].footprint.files]:
-        applied.caveats.append(f"{_UNAFFECTED}: {names(assumed)}")
-
-
-def _dropped_fields(outcome: Outcome, earlier: Rendered, writer: Writer) -> Iterator[Unchecked]:
-    """A new unknown field of a written object may be a misspelt probe, limit or peer, which is then lost."""
-    former, now = (
-        {(ObjectRef.of(writer.kinds.placed(obj, outcome.policy.namespace)), path) for obj, path in rendered.dropped}
-        for rendered in (earlier, outcome.rendered)
-    )
-    for ref, path in sorted(now - former):
-        if ref in writer.written:
-            yield Unchecked("unknown fields", f"it is applied without {path}, whose purpose is not known", ref)
-
-
-def _add_unchanged(applied: Applied, unchanged: list[ObjectRef], head: Commit, impact: Impact) -> None:
-    """Name the parts that are not in the copy. They are a gap if the commit alters what they may use."""
-    withheld = [one.obj for outcome in head.values() for one in outcome.rendered.withheld]
-    used_by_withheld = impact.may_concern(str(withheld)) if withheld else []
-    uses = {ref: _used_by(head[ref], impact) for ref in unchanged if ref in head}
-    if used := sorted(set(used_by_withheld).union(*uses.values())):
-        users = [ref for ref in unchanged if used_by_withheld or uses.get(ref)]
-        unchanged = [ref for ref in unchanged if ref not in users]
-        reason = f"they are not in the copy, and may depend on {listing(used, 3)}: {names(users)}"
-        applied.not_checked.append(Unchecked("the effect on unrendered parts", reason))
-    if unchanged:
-        applied.caveats.append(f"{_UNAFFECTED}: {names(unchanged)}")
-
-
-def _used_by(part: Outcome, impact: Impact) -> list[ObjectRef]:
-    """Values that are encrypted, or are not in the repository, may name any ConfigMap or Secret."""
-    if part.policy.is_remote:
-        return []
-    namespace = part.policy.namespace
-    is_opaque = any(not obj or is_encrypted(obj) for ref, obj in part.inputs.items() if ref.kind in DATA_KINDS)
-    text = " ".join([*part.footprint.words, namespace, part.ref.namespace])
-    return impact.may_concern(text, reads_any_in=namespace if is_opaque else "")
-
-
-class InputDigests:
-    """Digests of what an owner is rendered from in both commits. An ID with one covers no other change."""
-
-    def __init__(self, head: Commit, base: Commit, base_root: Path | None, impact: Impact) -> None:
-        self._commits = (base, head)
-        self._base_root = base_root
-        self._kinds = impact.kinds
-
-    def tied(self, gap: Unchecked) -> Unchecked:
-        """Give a gap about an owner the digest of its inputs."""
-        if gap.digest or not gap.object or not any(gap.object in commit for commit in self._commits):
-            return gap
-        return msgspec.structs.replace(gap, digest=self._of_owner(gap.object))
-
-    def of_object(self, ref: ObjectRef | None) -> str:
-        """Without an object, return the digest of all owners that the commit changes."""
-        if ref is None:
-            base, head = self._commits
-            changed = sorted(owner for owner, outcome in head.items() if not outcome.is_same(base.get(owner)))
-            return digest(list(map(self._of_owner, changed)))
-        return self._of_owner(self._owners[ref]) if ref in self._owners else ""
-
-    @cached_property
-    def _owners(self) -> dict[ObjectRef, ObjectRef]:
-        owners: dict[ObjectRef, ObjectRef] = {}
-        for commit in self._commits:
-            for owner, outcome in commit.items():
-                owners |= dict.fromkeys(objects_of({owner: outcome}, self._kinds), owner)
-        return owners
-
-    def _of_owner(self, ref: ObjectRef) -> str:
-        sides = [commit[ref] for commit in self._commits if ref in commit]
-        inputs: list[object] = [(one.owner.get("spec"), _declared_inputs(one), one.footprint.files) for one in sides]
-        if self._base_root and not all(outcome.footprint.is_complete for outcome in sides):
-            inputs.append(self._base_root.name)  # the ID of the base commit
-        return digest(inputs)[:16]
-
-
-def _declared_inputs(outcome: Outcome) -> list[JSONObject]:
-    """Return the objects that an owner reads from the commit. Those of a cluster differ from run to run."""
-    return [obj for _, obj in sorted(outcome.inputs.items()) if obj and not meta.uid(obj)]
-
-
-def _delete_hooks(base: Commit, writer: Writer) -> Iterator[Unchecked]:
-    for ref, action in writer.written.items():
-        if action == "deleted" and ref.kind in {"HelmRelease", "Application"} and not_rendered(ref):
-            rendered = base[ref].rendered if ref in base else Rendered()
-            if rendered.has_delete_hooks:
-                yield Unchecked("delete hooks", "its delete hooks were not run", ref)
-            elif not rendered.steps and not writer.is_of_commit:
-                yield Unchecked("delete hooks", "if it has delete hooks, they were not run", ref)
+    """Add the refusals, gaps, notes and caveats to ``applied``. Call it after the head commit has been applied."""
+    _Comparison(applied, head, base, writer, impact).report()
 
 
 def names(refs: list[ObjectRef]) -> str:
     return ", ".join(f"{ref} in {ref.namespace}" if ref.namespace else str(ref) for ref in sorted(refs))
 
 
-def _add_failure(applied: Applied, outcome: Outcome, before: Outcome | None) -> None:
-    ref, reason = outcome.ref, str(outcome.error)
-    if isinstance(outcome.error, RenderError):
-        if not before or str(before.error) != reason:
-            applied.refusals.append(Refusal(ref, "rendering", reason))
+class _Comparison:
+    def __init__(self, applied: Applied, head: Commit, base: Commit, writer: Writer, impact: Impact) -> None:
+        self._applied, self._writer, self._impact = applied, writer, impact
+        self._head, self._base = head, base
+        self._has_cluster = not writer.is_of_commit
+        """False if no cluster was read, so that the copy has only what the base commit renders."""
+        self._knows_all_objects = self._has_cluster and not unrendered_changes(head, base)
+        self._untouched: list[ObjectRef] = []
+        """The unrendered owners and withheld objects that are the same in both commits."""
+
+    def report(self) -> None:
+        for ref, outcome in self._head.items():
+            before = self._base.get(ref)
+            earlier = before.rendered if before else Rendered()
+            self._check_rendering(outcome, before)
+            self._applied.notes += (note for note in outcome.rendered.notes if note not in earlier.notes)
+            self._check_dropped_fields(outcome, earlier)
+            if outcome.rendered.joined and not outcome.is_same(before):
+                self._check_duplicate_keys(outcome, earlier)
+            self._check_withheld(outcome, earlier)
+            self._check_dependencies(outcome, before)
+        self._applied.not_checked += self._unknown_deletions()
+        self._applied.not_checked += self._delete_hooks()
+        self._applied.not_checked += restrictions.not_evaluated(self._head, self._base, self._writer)
+        self._report_untouched()
+
+    # each owner of the head commit
+
+    def _check_rendering(self, outcome: Outcome, before: Outcome | None) -> None:
+        ref = outcome.ref
+        if outcome.error and outcome.is_same(before):
+            self._untouched.append(ref)
+        elif outcome.error:
+            self._report_failure(outcome, before)
+        elif before and before.error and not self._has_cluster:
+            reason = f"its objects count as new, since the base commit's were not rendered: {before.error}"
+            self._applied.not_checked.append(Unchecked(f"the upgrade of {ref}", reason, ref))
+
+    def _report_failure(self, outcome: Outcome, before: Outcome | None) -> None:
+        """A new error in the owner's own files is a refusal. An old one, or a source that is out of reach, is a gap."""
+        reason = str(outcome.error)
+        if isinstance(outcome.error, RenderError):
+            is_new = not before or str(before.error) != reason
+            if is_new:
+                self._applied.refusals.append(Refusal(outcome.ref, "rendering", reason))
+                return
+            reason = f"it fails in the base commit too: {reason}"
+        if before and (changed := outcome.footprint.differences(before.footprint)):
+            reason = f"the commit changes {listing(changed, 5)}, but {reason}"
+        self._applied.not_checked.append(UnknownDeployment.of(outcome.ref, reason))
+
+    def _check_dropped_fields(self, outcome: Outcome, earlier: Rendered) -> None:
+        """A new unknown field of a written object may be a misspelt probe, limit or peer, which is then lost."""
+        former = {(self._ref_of(obj, outcome), path) for obj, path in earlier.dropped}
+        present = {(self._ref_of(obj, outcome), path) for obj, path in outcome.rendered.dropped}
+        for ref, path in sorted(present - former):
+            if ref in self._writer.written:
+                reason = f"it is applied without {path}, whose purpose is not known"
+                self._applied.not_checked.append(Unchecked("unknown fields", reason, ref))
+
+    def _check_duplicate_keys(self, outcome: Outcome, earlier: Rendered) -> None:
+        """Report the objects that a lost ``---`` has merged into their neighbours."""
+        former_text = "\n---".join(earlier.joined.values())
+        report_shadowed(self._applied, self._writer, outcome.rendered.joined, former_text, outcome.policy.namespace)
+
+    def _check_withheld(self, outcome: Outcome, earlier: Rendered) -> None:
+        """Each withheld object that the commit adds, changes or removes is a gap."""
+        present = outcome.rendered.withheld
+        unchanged_keys = {one.key for one in earlier.withheld} & {one.key for one in present}
+        latest: dict[ObjectRef, Withheld] = {}
+        for one in (*earlier.withheld, *present):
+            latest[self._ref_of(one.obj, outcome)] = one
+        for ref, one in latest.items():
+            is_owner = ref in self._head
+            if one.key in unchanged_keys:
+                if not is_owner:
+                    self._untouched.append(ref)
+                continue
+            is_reported_as_owner = is_owner and not self._head[ref].is_same(self._base.get(ref))
+            if not is_reported_as_owner:
+                inputs = digest(one.obj, declared_inputs(outcome), one in present)
+                self._applied.not_checked.append(Unchecked(str(ref), one.reason, ref, inputs[:16]))
+
+    def _check_dependencies(self, outcome: Outcome, before: Outcome | None) -> None:
+        """Report what the owner needs and the commit deletes, and new ``dependsOn`` entries that name nothing."""
+        new_dependencies = set(outcome.depends_on).difference(before.depends_on if before else ())
+        for needed in sorted({*outcome.required, *outcome.depends_on}):
+            if self._writer.written.get(needed) == "deleted":
+                message = f"it needs {needed}, which is deleted"
+                self._applied.refusals.append(Refusal(outcome.ref, "dependency", message))
+            elif needed in new_dependencies and needed not in self._head and not self._writer.stored(needed):
+                self._report_absent_dependency(outcome.ref, needed)
+
+    def _report_absent_dependency(self, ref: ObjectRef, needed: ObjectRef) -> None:
+        """It is a refusal only if it could not be among what was not read or not rendered."""
+        message = f"it waits for {names([needed])}, which"
+        resource = self._writer.kinds.any_version(needed.group, needed.kind)
+        was_read = resource and self._writer.copy.snapshot.has_seen(resource, needed.namespace)
+        if was_read and self._knows_all_objects and ref in self._writer.written:
+            self._applied.refusals.append(Refusal(ref, "dependency", f"{message} does not exist"))
+        else:
+            self._applied.not_checked.append(Unchecked(f"a dependency of {ref}", f"{message} was not found", ref))
+
+    def _ref_of(self, obj: JSONObject, outcome: Outcome) -> ObjectRef:
+        """Return the reference that a rendered object has once it is in its owner's default namespace."""
+        return ObjectRef.of(self._writer.kinds.placed(obj, outcome.policy.namespace))
+
+    # deleted owners
+
+    def _unknown_deletions(self) -> Iterator[Unchecked]:
+        """Without a cluster, nothing tells which objects go with an owner that was not fully rendered."""
+        if self._has_cluster:
             return
-        reason = f"it fails in the base commit too: {reason}"
-    if before and (changed := outcome.footprint.differences(before.footprint)):
-        reason = f"the commit changes {listing(changed, 5)}, but {reason}"
-    applied.not_checked.append(UnknownDeployment.of(ref, reason))
+        for ref, before in self._base.items():
+            is_deleted = self._writer.written.get(ref) == "deleted"
+            if is_deleted and (before.error or before.rendered.withheld):
+                reason = str(before.error or before.rendered.withheld[0].reason)
+                yield Unchecked(f"what goes with {ref}", reason, ref)
 
+    def _delete_hooks(self) -> Iterator[Unchecked]:
+        for ref, action in self._writer.written.items():
+            if action == "deleted" and ref.kind in {"HelmRelease", "Application"} and not_rendered(ref):
+                rendered = self._base[ref].rendered if ref in self._base else Rendered()
+                if rendered.has_delete_hooks:
+                    yield Unchecked("delete hooks", "its delete hooks were not run", ref)
+                elif not rendered.steps and self._has_cluster:
+                    yield Unchecked("delete hooks", "if it has delete hooks, they were not run", ref)
 
-def _add_withheld(
-    applied: Applied, outcome: Outcome, earlier: Rendered, head: Commit, base: Commit, writer: Writer
-) -> list[ObjectRef]:
-    """Name the withheld objects that the commit adds, changes or removes. Return the others."""
-    common = {one.key for one in earlier.withheld} & {one.key for one in outcome.rendered.withheld}
-    unchanged = set()
-    latest = {}
-    for one in (*earlier.withheld, *outcome.rendered.withheld):
-        latest[ObjectRef.of(writer.kinds.placed(one.obj, outcome.policy.namespace))] = one
-    for ref, one in latest.items():
-        if one.key in common:
-            unchanged.add(ref)
-        elif ref not in head or head[ref].is_same(base.get(ref)):  # or else it is named as an owner
-            inputs = digest(one.obj, _declared_inputs(outcome), one in outcome.rendered.withheld)
-            applied.not_checked.append(Unchecked(str(ref), one.reason, ref, inputs[:16]))
-    return [ref for ref in unchanged if ref not in head]
+    # unrendered parts that are the same in both commits
 
+    def _report_untouched(self) -> None:
+        """Name them in a caveat. With a cluster, their objects are in the copy. Without one, some may be a gap."""
+        with_gap = {gap.object for gap in self._applied.not_checked if isinstance(gap, UnknownDeployment)}
+        untouched = [ref for ref in self._untouched if ref not in with_gap]
+        if self._has_cluster:
+            unaffected = [ref for ref in untouched if ref in self._head and self._head[ref].footprint.files]
+        else:
+            affected = self._report_affected(sorted(set(untouched))) if untouched else []
+            unaffected = list(set(untouched).difference(affected))
+        if unaffected:
+            self._applied.caveats.append(f"{_UNAFFECTED}: {names(unaffected)}")
 
-def _add_missing(
-    applied: Applied, outcome: Outcome, before: Outcome | None, head: Commit, writer: Writer, *, is_complete: bool
-) -> None:
-    """``is_complete`` says that the cluster was read, and that all changed parts were rendered."""
-    ref = outcome.ref
-    for needed in sorted({*outcome.required, *outcome.depends_on}):
-        is_new_dependency = needed in outcome.depends_on and needed not in (before.depends_on if before else ())
-        if writer.written.get(needed) == "deleted":
-            applied.refusals.append(Refusal(ref, "dependency", f"it needs {needed}, which is deleted"))
-        elif is_new_dependency and needed not in head and not writer.stored(needed):
-            message = f"it waits for {names([needed])}, which"
-            resource = writer.kinds.any_version(needed.group, needed.kind)
-            is_seen = resource and writer.copy.snapshot.has_seen(resource, needed.namespace)
-            if is_seen and is_complete and ref in writer.written:
-                applied.refusals.append(Refusal(ref, "dependency", f"{message} does not exist"))
-            else:
-                applied.not_checked.append(Unchecked(f"a dependency of {ref}", f"{message} was not found", ref))
+    def _report_affected(self, parts: list[ObjectRef]) -> list[ObjectRef]:
+        """Add one gap for the parts that may use an object which the commit edits, and return those parts."""
+        withheld = [one.obj for outcome in self._head.values() for one in outcome.rendered.withheld]
+        used_by_withheld = self._impact.may_concern(str(withheld)) if withheld else []
+        edited, affected = set(used_by_withheld), []
+        for ref in parts:
+            used = self._edits_used_by(self._head[ref]) if ref in self._head else []
+            edited.update(used)
+            if used or used_by_withheld:
+                affected.append(ref)
+        if edited:
+            reason = f"they are not in the copy, and may depend on {listing(sorted(edited), 3)}: {names(affected)}"
+            self._applied.not_checked.append(Unchecked("the effect on unrendered parts", reason))
+        return affected
+
+    def _edits_used_by(self, part: Outcome) -> list[ObjectRef]:
+        """Return the edited objects that an unrendered owner may use, going by the words in its files.
+
+        If some of its values are encrypted or are not in the repository, it may use any ConfigMap or Secret.
+        """
+        if part.policy.is_remote:
+            return []
+        namespace = part.policy.namespace
+        value_sources = [obj for ref, obj in part.inputs.items() if ref.kind in DATA_KINDS]
+        has_unknown_values = any(not obj or is_encrypted(obj) for obj in value_sources)
+        text = " ".join([*part.footprint.words, namespace, part.ref.namespace])
+        return self._impact.may_concern(text, reads_any_in=namespace if has_unknown_values else "")
