@@ -1,7 +1,9 @@
 """Puts requests before the rules of both engines."""
 
+import traceback
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from sextant._diagnosis.findings import ObjectRef
@@ -10,13 +12,14 @@ from sextant.plan._policies.gatekeeper.constraints import Gatekeeper
 from sextant.plan._policies.gatekeeper.gator import Gator
 from sextant.plan._policies.kyverno import cluster_policies, validating_policies
 from sextant.plan._policies.kyverno.cli import KyvernoCli
-from sextant.plan._policies.kyverno.installation import Installation
+from sextant.plan._policies.kyverno.installation import CEL_GROUP, RULES_GROUP, Installation
 from sextant.plan._policies.kyverno.mutators import mutators
-from sextant.plan._policies.model import DELETE, Inventory, Mutator, Request, Rule, UndecidedError
+from sextant.plan._policies.model import DELETE, Inventory, Request, Rule, UndecidedError, malformed
 from sextant.plan._policies.programs import PendingError
+from sextant.plan._policies.shapes import has_malformed
 
-_MALFORMED = (AttributeError, LookupError, TypeError, ValueError)
-"""What reading a malformed policy raises. The copy does not validate a policy whose CRD it lacks."""
+_READING_ERRORS = (AttributeError, LookupError, TypeError, ValueError)
+"""What reading a malformed policy raises. So can a defect of Sextant; ``shapes`` tells the two apart."""
 
 
 class Mutation(NamedTuple):
@@ -47,13 +50,20 @@ class Judge:
         self._mutators = [*mutators(kyverno), *gatekeeper.mutators()]
         self._has_unread_mutators = kyverno.has_unread_mutators() or gatekeeper.has_unread_mutators()
         self.evaluated_webhooks = {*kyverno.evaluated_webhooks(), *gatekeeper.evaluated_webhooks()}
+        self._settings = [
+            *inventory.all(RULES_GROUP, "PolicyException"),
+            *inventory.all(CEL_GROUP, "PolicyException"),
+            *inventory.all("config.gatekeeper.sh", "Config"),
+            *inventory.all("expansion.gatekeeper.sh", "ExpansionTemplate"),
+        ]
+        """The objects that the evaluation of any policy may read."""
 
     async def objections(self, requests: Sequence[Request]) -> list[Objection]:
         """Return all verdicts but "allowed"."""
         found: list[Objection] = []
         mutations = {request: self._mutation_of(request) for request in requests}
         pending = [(rule, request) for rule in self.rules for request in requests]
-        while pending := _judge_each(pending, mutations, found):
+        while pending := self._judge_each(pending, mutations, found):
             for program in self._programs:
                 await program.run()
         return found
@@ -62,38 +72,55 @@ class Judge:
         """Return what may change the object. Both engines mutate before either validates."""
         if request.operation == DELETE:
             return None
-        policies = tuple(one.policy for one in self._mutators if _may_match(one, request))
+        policies = []
+        for mutator in self._mutators:
+            try:
+                if any(map(mutator.matches, request.lineage)):
+                    policies.append(mutator.policy)
+            except UndecidedError:
+                policies.append(mutator.policy)
+            except _READING_ERRORS as error:
+                if self._is_own_defect(error, [mutator.policy]):
+                    return Mutation(_own_defect(error, ObjectRef.of(mutator.policy)), (mutator.policy,))
+                policies.append(mutator.policy)
         if policies:
-            return Mutation(f"{ObjectRef.of(policies[0])} may change it first", policies)
+            return Mutation(f"{ObjectRef.of(policies[0])} may change it first", tuple(policies))
         if self._has_unread_mutators:
             return Mutation("the mutating policies, which may change it first, could not be read", ())
         return None
 
+    def _judge_each(
+        self,
+        pairs: Iterable[tuple[Rule, Request]],
+        mutations: Mapping[Request, Mutation | None],
+        found: list[Objection],
+    ) -> list[tuple[Rule, Request]]:
+        """Add the objections to ``found``, and return the pairs that wait for a program."""
+        pending = []
+        for rule, request in pairs:
+            mutation = mutations[request]
+            try:
+                if (message := _refusal(rule, request, mutation)) is not None:
+                    found.append(Objection(rule, request, message, certain=True))
+            except PendingError:
+                pending.append((rule, request))
+            except UndecidedError as error:
+                found.append(Objection(rule, request, str(error), certain=False, mutation=mutation))
+            except _READING_ERRORS as error:
+                is_own = self._is_own_defect(error, rule.definition)
+                reason = _own_defect(error, rule.ref) if is_own else malformed(error)
+                found.append(Objection(rule, request, reason, certain=False))
+        return pending
 
-def _may_match(mutator: Mutator, request: Request) -> bool:
-    try:
-        return any(map(mutator.matches, request.lineage))
-    except (UndecidedError, *_MALFORMED):
-        return True
+    def _is_own_defect(self, error: Exception, definition: list[JSONObject]) -> bool:
+        """A ValueError is how the parsers of selectors and of JSON refuse their input."""
+        return not isinstance(error, ValueError) and not has_malformed([*definition, *self._settings])
 
 
-def _judge_each(
-    pairs: Iterable[tuple[Rule, Request]], mutations: Mapping[Request, Mutation | None], found: list[Objection]
-) -> list[tuple[Rule, Request]]:
-    """Add the objections to ``found``, and return the pairs that wait for a program."""
-    pending = []
-    for rule, request in pairs:
-        mutation = mutations[request]
-        try:
-            if (message := _refusal(rule, request, mutation)) is not None:
-                found.append(Objection(rule, request, message, certain=True))
-        except PendingError:
-            pending.append((rule, request))
-        except UndecidedError as error:
-            found.append(Objection(rule, request, str(error), certain=False, mutation=mutation))
-        except _MALFORMED as error:
-            found.append(Objection(rule, request, f"it is malformed ({error!r})", certain=False))
-    return pending
+def _own_defect(error: Exception, policy: ObjectRef) -> str:
+    frame = traceback.extract_tb(error.__traceback__)[-1]
+    place = f"{Path(frame.filename).name}, {frame.name}"
+    return f"a defect of Sextant has stopped the evaluation of {policy}; please report it: {error!r} in {place}"
 
 
 def _refusal(rule: Rule, request: Request, mutation: Mutation | None) -> str | None:

@@ -207,6 +207,11 @@ def require_known(part: JSONObject, fields: str) -> None:
         raise UndecidedError(f"its field {min(unknown)} is not implemented")
 
 
+def malformed(error: Exception) -> str:
+    """Return the reason for no verdict on a policy that could not be read."""
+    return f"it is malformed ({error!r})"
+
+
 def _is_set(value: Any) -> bool:
     return value not in (None, "", [], {})
 

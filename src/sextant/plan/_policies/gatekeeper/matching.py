@@ -7,7 +7,7 @@ from sextant.apimachinery import meta
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._policies.matching import selectors_match
-from sextant.plan._policies.model import Inventory, Request, UndecidedError, require_known, spec_of
+from sextant.plan._policies.model import Inventory, Request, UndecidedError, malformed, require_known, spec_of
 
 _MAX_EXPANSION_DEPTH = 30
 
@@ -81,7 +81,10 @@ def _generated(spec: JSONObject, parent: Request) -> Request:
     require_known(spec, "applyTo templateSource generatedGVK enforcementAction")
     obj = parent.latest
     for field in spec["templateSource"].split("."):
-        obj = obj[field]
+        try:
+            obj = obj[field]
+        except (KeyError, TypeError) as error:  # the path leads nowhere in this object
+            raise UndecidedError(malformed(error)) from error
     gvk = spec["generatedGVK"]
     resource = ResourceType(gvk.get("group") or "", gvk["version"], f"{gvk['kind'].lower()}s", gvk["kind"])
     owner = {"apiVersion": parent.resource.api_version, "kind": parent.resource.kind, "name": parent.name}
