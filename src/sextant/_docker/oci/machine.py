@@ -1,13 +1,18 @@
 """Fits a container's settings to this machine."""
 
+import contextlib
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import InvalidParameterError
+from sextant._docker.model.pod import ulimit_text
 from sextant._docker.model.resources import THROTTLES
+from sextant.cri._ulimits import parse_ulimits
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.privileges import can_raise_hard_limits
 
 _LIMITS_BY_CONTROLLER: dict[str, JSONObject] = {
     "memory": {"Memory": 0, "MemoryReservation": 0},
@@ -40,7 +45,16 @@ def fit(host_config: JSONObject, daemon: Daemon) -> list[str]:
     if host_config["MemorySwap"] > 0 and not (clamps.has_swap_limit and "memory" in controllers):
         warnings.append("MemorySwap discarded: this node cannot limit swap.")
         host_config["MemorySwap"] = -1
-    return warnings
+    return [*warnings, *_lowered_ulimits(host_config)]
+
+
+def _lowered_ulimits(host_config: JSONMapping) -> Iterator[str]:
+    """Yield a warning for each ulimit that the container will not get. An invalid one fails its start, as in Docker."""
+    for entry in () if can_raise_hard_limits() else host_config["Ulimits"] or ():
+        with contextlib.suppress(ValueError):
+            [limit] = parse_ulimits(ulimit_text(entry))
+            if (capped := limit.capped()) != limit:
+                yield f"Ulimit {entry['Name']} lowered to {capped.hard}: this node may not raise its hard limits."
 
 
 def _controllers(daemon: Daemon) -> set[str]:

@@ -9,6 +9,7 @@ from sextant._docker.model.pod import ulimit_text
 from sextant._docker.oci.seccomp import load_profile
 from sextant.cri._ulimits import parse_ulimits
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.privileges import can_raise_hard_limits
 from sextant.runtime.spec import apparmor, seccomp
 from sextant.runtime.spec.oci_spec import HostLimits
 from sextant.runtime.spec.users import read_database, resolve_user
@@ -54,7 +55,7 @@ def _rlimits(host_config: JSONMapping) -> list[JSONObject]:
         limits = parse_ulimits(",".join(map(ulimit_text, host_config["Ulimits"] or ())))
     except ValueError as error:
         raise DockerError(f"invalid Ulimits: {error}") from None
-    return [limit._asdict() for limit in limits]
+    return [(limit if can_raise_hard_limits() else limit.capped())._asdict() for limit in limits]
 
 
 def _seccomp_profile(option: str, capabilities: list[str], clamps: HostLimits) -> JSONObject | None:
