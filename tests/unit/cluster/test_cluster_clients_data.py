@@ -19,8 +19,9 @@ def test_a_full_disk_costs_only_the_writable_layers_of_pods(tmp_path, monkeypatc
     monkeypatch.setattr(snapshots, "unmount", Mock())  # which needs root
     snapshotter = snapshots.Snapshotter(tmp_path / "runtime/snapshots", use_overlay=False)
     roots = [snapshotter.prepare(key, "") for key in ("of-a-pod", "containerd/of-a-client")]
+    (volume := tmp_path / "runtime/containers/of-a-pod/volumes/0").mkdir(parents=True)
     reserve.make_room(Layout(tmp_path))
-    assert [root.exists() for root in roots] == [False, True]
+    assert [root.exists() for root in (*roots, volume)] == [False, True, False]
 
 
 def test_a_rollback_names_what_the_earlier_release_would_delete_or_refuse(tmp_path, monkeypatch):

@@ -48,7 +48,8 @@ def ownership_step(app: App, mount: Mount | None) -> str:
     if not mount:
         return f"Create and chown that path in the Dockerfile, or change user in {app.file}."
     if mount.host_path:
-        return f"Correct the owner and mode of {mount.source}, or set user in {app.file}."
+        step = f"Correct the owner and mode of {mount.source}, or set user in {app.file}."
+        return f"{step} If Sextant runs without root, your files are root's in a container."
     step = "A new volume gets the owner that the folder has in the image, or else root."
     return f"{step} Create and chown the folder in the Dockerfile, and chown the existing volume once."
 
