@@ -11,7 +11,7 @@ from sextant._docker.errors import InvalidParameterError
 from sextant._docker.times import parse_time
 from sextant.foundation.regex import PatternError, Regex
 
-_DECODER = msgspec.json.Decoder(dict[str, dict[str, bool] | list[str] | None] | None)
+_DECODER = msgspec.json.Decoder(dict[str, dict[str, bool | None] | list[str | None] | None] | None)
 
 
 class Filters:
@@ -22,7 +22,7 @@ class Filters:
             document = _DECODER.decode(text or "{}") or {}
         except msgspec.DecodeError:
             raise InvalidParameterError("invalid filter") from None
-        self._values: dict[str, list[str]] = {name: list(values or ()) for name, values in document.items()}
+        self._values = {name: [value or "" for value in values or ()] for name, values in document.items()}
         for name in self._values:
             if accepted is not None and name not in accepted:
                 raise InvalidParameterError(f"invalid filter '{name}'")

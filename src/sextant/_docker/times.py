@@ -12,7 +12,8 @@ if TYPE_CHECKING:  # it imports asyncio, which Compose's quick commands do witho
 
 SECOND = 1_000_000_000
 _UNITS = (("years", 365 * 24), ("months", 30 * 24), ("weeks", 7 * 24), ("days", 24), ("hours", 1))
-_UNIX_TIME = re.compile(r"(-?[0-9]{1,19})(?:\.([0-9]{1,9})[0-9]*)?")
+_UNIX_TIME = re.compile(r"([-+]?[0-9]{1,19})(?:\.([0-9]{1,9})[0-9]*)?")
+_DATE_BEFORE_ZONE = re.compile(r"\A[0-9]{4}-[0-9]{2}-[0-9]{2}(?=[-+Z])")
 
 
 def nanoseconds_now(clock: "Clock") -> int:
@@ -53,6 +54,7 @@ def parse_time(text: str, now: int) -> int:
     try:
         if text.endswith(("h", "m", "s")):
             return now - int(parse_seconds(text) * SECOND)
-        return int(datetime.fromisoformat(text).timestamp() * SECOND)
+        moment = datetime.fromisoformat(_DATE_BEFORE_ZONE.sub(r"\g<0>T00", text))
+        return int(moment.timestamp() * SECOND)
     except (ValueError, OverflowError):
         raise InvalidParameterError(f'failed to parse value as time or duration: "{text}"') from None

@@ -87,7 +87,8 @@ class Client:
     def _sent(self, method: str, target: str, body: Any, headers: Mapping[str, str]) -> Iterator[HTTPConnection]:
         if isinstance(body, dict | list):
             body = json.dumps(body).encode()
-            headers = {"Content-Type": "application/json", **headers}
+            if "content-type" not in map(str.lower, headers):
+                headers = {"Content-Type": "application/json", **headers}
         with contextlib.closing(HTTPConnection("docker")) as connection:
             connection.sock = socket.socket(socket.AF_UNIX)
             connection.sock.settimeout(TIMEOUT_SECONDS)

@@ -1,9 +1,10 @@
 """Checks a request's API version, finds its handler, and turns failures into Docker's error replies."""
 
 import logging
+import posixpath
 import re
 from collections.abc import Sequence
-from urllib.parse import unquote
+from urllib.parse import parse_qs, quote, unquote
 
 from sextant._docker.api import builder, containers, files, images, networks, projects, streams, system, volumes
 from sextant._docker.api.calls import MAX_JSON_BYTES, Call, Route, Version, json_reply
@@ -24,6 +25,9 @@ ROUTES = [
 _VERSIONED_PATH = re.compile(r"/v([0-9.]{1,20})(/.*)", re.DOTALL)
 _CANCELLABLE = re.compile(r"/(build|images/create|images/load|push|wait|attach)$")
 """The POST requests that upload an archive or wait, and so end with their client."""
+_UPLOADS = ("/build", "/images/load")
+_NAME_WITH_SLASH = re.compile(r"(/v[0-9.]+)?/containers//[^/]+(/[a-z]+)*")
+"""A container's name as the list has it. Docker redirects, which makes most clients turn a POST into a GET."""
 _PLUGIN = re.compile(r"/plugins/(.+)/json")
 _HEADERS = [
     ("api-version", system.API_VERSION),
@@ -65,19 +69,43 @@ async def _answer(engine: Engine, request: Request, routes: Sequence[Route]) -> 
 
 async def _call(engine: Engine, request: Request, routes: Sequence[Route]) -> Reply:
     path = unquote(request.path)
+    if (clean := _clean_path(path)) != path and not _NAME_WITH_SLASH.fullmatch(path):
+        location = f"{quote(clean, safe='/:@')}?{request.raw_query}".removesuffix("?")
+        return Response(301, [("location", location)])
     versioned = _VERSIONED_PATH.fullmatch(path)
     version_text, path = versioned.groups() if versioned else (system.API_VERSION, path)
     version = _supported_version(version_text)
     for route in routes:
         if route.method == request.method and (match := route.pattern.fullmatch(path)):
             name = match.groupdict().get("name", "")
-            return await route.handler(Call(engine, request, version, name, request.query()))
+            return await route.handler(Call(engine, request, version, name, await _parameters(request, path)))
     if request.method == "GET" and (plugin := _PLUGIN.fullmatch(path)):  # `docker inspect` tries every kind of object
         raise NotFoundError(f'plugin "{plugin[1]}" not found')
     if part := _REFUSED_PARTS.get(path.lstrip("/").partition("/")[0]):
         refusal = UnavailableError if part == "Swarm" else UnsupportedError  # 503 tells clients "not in a swarm"
         raise refusal(f"Sextant does not support {part}")
     raise NotFoundError("page not found")
+
+
+def _clean_path(path: str) -> str:
+    """Return a path without empty and dot segments, as Docker's router wants it."""
+    clean = posixpath.normpath("/" + path.lstrip("/"))
+    return f"{clean.rstrip('/')}/" if path.endswith("/") else clean
+
+
+async def _parameters(request: Request, path: str) -> dict[str, list[str]]:
+    """Return the parameters of the query, after those of a form in the body, as ``curl -d`` sends them.
+
+    curl gives an archive the media type of a form too.
+    """
+    parameters = request.query()
+    media_type = request.headers.get("content-type").partition(";")[0].strip().lower()
+    is_upload = path in _UPLOADS or "fromSrc" in parameters
+    if request.method == "POST" and media_type == "application/x-www-form-urlencoded" and not is_upload:
+        form = (await request.body(MAX_JSON_BYTES)).decode(errors="replace")
+        for name, values in parse_qs(form, keep_blank_values=True).items():
+            parameters[name] = [*values, *parameters.get(name, ())]
+    return parameters
 
 
 def _supported_version(text: str) -> Version:

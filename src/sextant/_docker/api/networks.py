@@ -27,7 +27,8 @@ async def list_networks(call: Call) -> Reply:
         if kind not in ("builtin", "custom"):
             raise DockerError(f"invalid filter: 'type'='{kind}'")
     networks = [network for network in catalog.all() if _is_selected(network, filters)]
-    if (dangling := filters.boolean("dangling")) is not None:
+    if filters.get("dangling"):
+        dangling = filters.boolean("dangling")
         networks = [network for network in networks if catalog.is_dangling(network) == dangling]
     has_members = call.version < (1, 28)
     return json_reply([catalog.inspect(network) if has_members else network.describe({}) for network in networks])

@@ -33,6 +33,8 @@ class _NetworkingConfig(Body):
 
 class _Sections(Body):
     host_config: dict[str, Any] | None = None
+    cpuset: str = ""
+    """The former name of ``CpusetCpus``."""
     networking_config: _NetworkingConfig = msgspec.field(default_factory=_NetworkingConfig)
     sextant: ContainerExtension | None = None
 
@@ -47,6 +49,7 @@ def parse_create(body: bytes, version: tuple[int, ...]) -> CreateRequest:
         raise InvalidParameterError("config cannot be empty in order to create a container")
     config = fields.read_config(document)
     host_config = _host_config(document, sections.host_config)
+    host_config["CpusetCpus"] = host_config["CpusetCpus"] or sections.cpuset
     endpoints = sections.networking_config.endpoints_config
     if host_config["NetworkMode"] in ("", "default"):
         host_config["NetworkMode"] = "bridge"
@@ -102,7 +105,10 @@ def _fill_defaults(host_config: JSONObject, version: tuple[int, ...]) -> None:
         "ShmSize": DEFAULT_SHM_BYTES,
     }
     host_config.update({key: value for key, value in defaults.items() if not host_config[key]})
-    host_config["RestartPolicy"]["Name"] = host_config["RestartPolicy"]["Name"] or "no"
+    if not host_config["RestartPolicy"]["Name"]:
+        host_config["RestartPolicy"] = {"Name": "no", "MaximumRetryCount": 0}
+    if version >= (1, 42):
+        host_config["KernelMemory"] = 0
     host_config["LogConfig"]["Type"] = host_config["LogConfig"]["Type"] or "json-file"
     host_config["ConsoleSize"] = [*(host_config["ConsoleSize"] or ()), 0, 0][:2]
     if (host_config["PidsLimit"] or 0) <= 0:

@@ -1,10 +1,13 @@
 """Decodes a request's body by the rules of Go's ``encoding/json``, on which Docker's clients rely.
 
 A key matches a field in any letter case, an unknown key is skipped, and ``null`` leaves a field at its default.
+Two keys that match one field are applied in their order.
 """
 
+import json
+import re
 from functools import cache
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, NoReturn, TypeVar
 
 import msgspec
 from msgspec import inspect
@@ -17,6 +20,7 @@ StrSlice = Annotated[list[str], msgspec.Meta(extra={"accepts_string": True})]
 """A list of strings, for which a client may send one string."""
 Unsigned = Annotated[int, msgspec.Meta(ge=0)]
 
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _ZERO_VALUES: dict[type, object] = {
     inspect.StrType: "",
     inspect.IntType: 0,
@@ -37,10 +41,27 @@ def decode(body: bytes, target: type[Target]) -> Target:
 
 
 def parse_json(body: bytes) -> Any:
+    text = body.decode(errors="replace")
     try:
-        return msgspec.json.decode(body.decode(errors="replace"))
+        return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
-        raise InvalidParameterError(f"invalid JSON: {error}") from None
+        try:
+            return _parse_leniently(text)
+        except (ValueError, RecursionError):
+            raise InvalidParameterError(f"invalid JSON: {error}") from None
+
+
+def _parse_leniently(text: str) -> Any:
+    """Read what only Go accepts: half a surrogate pair, a number of any size, and a surplus closing bracket."""
+    text = text.strip(" \t\r\n")
+    document, end = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode(text)
+    if text[end:].lstrip()[:1] not in ("", "}", "]"):
+        raise ValueError("unexpected content after JSON")
+    return json.loads(_SURROGATE.sub("\ufffd", json.dumps(document, ensure_ascii=False)))
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is no JSON")
 
 
 def convert(document: object, target: type[Target]) -> Target:
@@ -79,9 +100,16 @@ def _normalize(value: Any, kind: inspect.Type) -> Any:
 
 def _normalize_fields(document: dict[str, Any], fields: tuple[inspect.Field, ...]) -> dict[str, Any]:
     by_key = {field.encode_name.lower(): field for field in fields}
-    normalized = {}
+    normalized: dict[str, Any] = {}
     for key, value in document.items():
         field = by_key.get(key.lower())
-        if field is not None and value is not None:
-            normalized[field.encode_name] = _normalize(value, field.type)
+        if field is None:
+            continue
+        name = field.encode_name
+        if value is None:
+            if isinstance(field.type, inspect.UnionType | inspect.ListType | inspect.DictType):  # Go's can be nil
+                normalized.pop(name, None)
+            continue
+        earlier, later = normalized.get(name), _normalize(value, field.type)
+        normalized[name] = earlier | later if isinstance(earlier, dict) and isinstance(later, dict) else later
     return normalized

@@ -12,7 +12,8 @@ _NUMBERS |= {str(number): number for number in range(1, _RTMAX + 1)}
 
 
 def parse_signal(text: str) -> int:
-    number = _NUMBERS.get(text.upper().removeprefix("SIG"))
+    name = text.removeprefix("+").lstrip("0") if text.removeprefix("+").isdecimal() else text.upper()
+    number = _NUMBERS.get(name.removeprefix("SIG"))
     if number is None:
         raise InvalidParameterError(f"invalid signal: {text}")
     return number

@@ -90,7 +90,7 @@ class NetworkRequest(Body):
     driver: str = ""
     scope: str = ""
     enable_ipv6: bool = False
-    ipam: _IPAM = msgspec.field(default_factory=_IPAM)
+    given_ipam: _IPAM | None = msgspec.field(default=None, name="IPAM")
     internal: bool = False
     attachable: bool = False
     ingress: bool = False
@@ -99,6 +99,10 @@ class NetworkRequest(Body):
     options: dict[str, str] = msgspec.field(default_factory=dict)
     labels: dict[str, str] = msgspec.field(default_factory=dict)
     sextant: Extension | None = None
+
+    @property
+    def ipam(self) -> _IPAM:
+        return self.given_ipam or _IPAM()
 
 
 def new_network(request: NetworkRequest, network_id: str, now: int) -> Network:

@@ -39,8 +39,8 @@ def surplus(items: list, others: list) -> list:
 
 
 def differences(place: str, theirs: Any, ours: Any) -> Iterator[Difference]:
-    if theirs == ours:
-        return
+    if theirs == ours and json.dumps(theirs, sort_keys=True) == json.dumps(ours, sort_keys=True):
+        return  # to Python, 1 equals 1.0 and true, but not to a typed client
     if isinstance(theirs, dict) and isinstance(ours, dict):
         for key in sorted(theirs.keys() | ours.keys()):
             inner = OBJECT_NAME.sub("*", f"{place}.{key}")

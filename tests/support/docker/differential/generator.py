@@ -30,6 +30,8 @@ class Step:
     query: dict[str, Any] = field(default_factory=dict)
     variant: str = ""
     operation: str = ""
+    framing: str = ""
+    """The name of the way in which the body is written, if it is not plain JSON."""
 
     def __str__(self) -> str:
         body = repr(self.body[:40]) if isinstance(self.body, bytes) else self.body and json.dumps(self.body)

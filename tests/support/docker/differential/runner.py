@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from tests.support.docker.differential.comparison import Difference, differences
 from tests.support.docker.differential.generator import Generator, Step
-from tests.support.docker.differential.session import Session
+from tests.support.docker.differential.session import STARTS, Session
 from tests.support.docker.engines import Engine
 
 STEPS = 60
@@ -21,9 +21,10 @@ class Finding:
     difference: Difference
     seed: int
     step: int
+    variant: str = ""
 
     def __str__(self) -> str:
-        return f"[seed {self.seed}, step {self.step}] {str(self.difference)[:600]}"
+        return f"[seed {self.seed}, step {self.step}, {self.variant or 'plain'}] {str(self.difference)[:600]}"
 
 
 @dataclass
@@ -46,6 +47,9 @@ def compare(step: Step, theirs: dict, ours: dict) -> Iterator[Difference]:
 def have_diverged(step: Step, theirs: dict, ours: dict) -> bool:
     """Whether later differences could be mere consequences of this step's."""
     successes = {seen["status"] in range(300) for seen in (theirs, ours)}
+    is_not_tried = theirs["status"] == 301 or "non-empty request body" in theirs.get("message of 400", "")
+    if is_not_tried and theirs != ours and step.operation in STARTS:  # even a failed start leaves traces
+        return True
     return theirs.get("state") != ours.get("state") or (len(successes) == 2 and step.method not in ("GET", "HEAD"))
 
 
@@ -55,7 +59,15 @@ class Runner:
     Docker does not always agree with itself: of two missing networks, for one, it names either.
     """
 
-    def __init__(self, theirs: Engine, ours: Engine, trace: Callable[[str], None] = lambda _line: None) -> None:
+    def __init__(
+        self,
+        theirs: Engine,
+        ours: Engine,
+        trace: Callable[[str], None] = lambda _line: None,
+        *,
+        generator: type[Generator] = Generator,
+    ) -> None:
+        self.generator = generator
         self.engines = (theirs, ours)
         self.trace = trace
         self.statuses: Counter = Counter()
@@ -84,13 +96,14 @@ class Runner:
                 (self.findings if kind in repeated else self.races)[kind] = first.findings[kind]
 
     def play(self, seed: int) -> Play:
-        def note(found: Iterator[Difference]) -> None:
+        def note(found: Iterator[Difference], variant: str = "") -> None:
             for difference in found:
                 play.transcript.append(f"      {'accepted' if difference.is_accepted else 'DIFFERENT'} {difference}")
                 if not difference.is_accepted:
-                    play.findings.setdefault(difference.kind, Finding(difference, seed, play.statuses.total()))
+                    finding = Finding(difference, seed, play.statuses.total(), variant)
+                    play.findings.setdefault(difference.kind, finding)
 
-        play, generator = Play(), Generator(seed)
+        play, generator = Play(), self.generator(seed)
         play.transcript.append(f"seed {seed}")
         own_number = next(self._numbers)
         prefix = f"seq{secrets.token_hex(3)}"
@@ -102,7 +115,7 @@ class Runner:
                 expected, actual = theirs.play(step), playing.result()
                 play.transcript.append(f"{number:2} {expected['status']} {step}")
                 play.statuses[expected["status"]] += 1
-                note(compare(step, expected, actual))
+                note(compare(step, expected, actual), step.variant)
                 if have_diverged(step, expected, actual):
                     return play
         for action in sorted(theirs.events.keys() | ours.events.keys()):

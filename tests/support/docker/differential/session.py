@@ -18,12 +18,14 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from typing import Any
+from urllib.parse import unquote
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.netns import open_socket
 from tests.support.docker.client import Reply
 from tests.support.docker.differential.generator import STOPPED, State, Step
 from tests.support.docker.differential.settings import SERVER, VIEWS
+from tests.support.docker.differential.spellings import framed
 from tests.support.docker.differential.symbols import Symbols, in_order
 from tests.support.docker.engines import Engine
 from tests.support.rootless import OUTSIDE
@@ -51,6 +53,8 @@ def archive_entries(data: bytes) -> list[str]:
 
 def content_of(step: Step, reply: Reply) -> dict[str, Any]:
     media_type = reply.headers.get_content_type()
+    if reply.status == 301:
+        return {"location": unquote(reply.headers["Location"])}
     if not reply.body:
         return {}
     if reply.status >= 400:
@@ -101,9 +105,12 @@ class Session:
         path, body, query = map(self.symbols.expand, (step.path, step.body, step.query))
         if step.method == "LOOK":
             return self.symbols.abstract(self._look(path))
+        if step.framing:
+            body, media_type = framed(step.framing, body)
+            query["headers"] = {"Content-Type": media_type}
         sent = CLOCK.now()
         try:
-            with PRUNING if step.operation == "prune" else contextlib.nullcontext():
+            with PRUNING if step.operation.startswith("prune") else contextlib.nullcontext():
                 reply = self.engine.request(step.method, path, body, **query)
         except (HTTPException, OSError) as error:
             return {"status": type(error).__name__}

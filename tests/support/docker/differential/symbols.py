@@ -18,7 +18,7 @@ PATTERNS = [
         r"Less than a second|About a minute|\d+ (seconds?|minutes)": "<duration>",
     }.items()
 ]
-ONLY_PRESENCE = {"Pid", "Created", "Size", "SandboxKey"}
+ONLY_PRESENCE = {"Pid", "Created", "Size", "VirtualSize", "SandboxKey"}
 UNORDERED = {
     *("Mounts", "Ports", "Volumes", "RepoTags", "ExecIDs", "MaskedPaths"),
     *("ContainersDeleted", "NetworksDeleted", "VolumesDeleted"),
