@@ -105,7 +105,10 @@ def _take_places(service: Service, boundary: Boundary) -> dict[str, str]:
         elif folder.is_absolute() and folder.is_dir() and boundary.contains(folder):
             places[name] = str(Path(contexts.pop(name)).resolve())
         elif folder.is_absolute() and folder.is_dir():
-            service.warn(f"the additional build context {folder} is outside the project: --allow-path allows it")
+            service.warn(
+                f"the additional build context {folder} is outside the project: --allow-path allows it",
+                "build.additional_contexts",
+            )
     return places
 
 

@@ -16,7 +16,10 @@ _ID = re.compile(r"(?!.*\.\.)[\w./@+-]+")  # buildah makes a path of it
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _VARIABLE_FILE = "/run/secret-variable."
 _KEYS = frozenset({"type", "id", "source", "target", "env", "required", "uid", "gid", "mode", "ro", "rw"})
-_REMEDIES = {"secret": "a Compose file's build.secrets gives one", "ssh": "a Compose file's build.ssh gives one"}
+_REMEDIES = {
+    "secret": "--secret or a Compose file's build.secrets gives one",
+    "ssh": "--ssh or a Compose file's build.ssh gives one",
+}
 
 
 @dataclass(frozen=True, slots=True)
