@@ -16,6 +16,7 @@ from sextant._project.sources.project import Source
 from sextant.api._projects import resource_name
 from sextant.cluster.images import NodeImageStore
 from sextant.images.building.cache import BuildCache
+from sextant.images.local import LocalImage
 from sextant.images.oci.reference import parse_reference
 
 Event = Callable[[str, str, str], None]
@@ -98,12 +99,17 @@ class ServiceBuilder(ReleaseBuilder):
         for name in images:
             self._event("Image", name, "Building")
         artifacts = await super()._build(sources, is_alone=is_alone)
-        private = {self._definition.node_image(key) for source in sources for key in self._services[source.name]}
-        entries = (self._definition.services[key] for source in sources for key in self._services[source.name])
-        tags = [tag for entry in entries for tag in entry.get("build", {}).get("tags", ())]
-        references = [str(parse_reference(name)) for name in (*private, *images, *tags)]
-        async with self._delivery, self._cache.locked(is_shared=True):
-            await self._node.load(artifacts[0].image, *references)
         for name in images:
             self._event("Image", name, "Built")
         return artifacts
+
+    async def _deliver(self, image: LocalImage, sources: list[Source]) -> None:
+        """Give the node the image under Compose's names too, in one call."""
+        keys = [key for source in sources for key in self._services[source.name]]
+        names = [*map(self._definition.node_image, keys), *map(self._definition.image, keys)]
+        names += [tag for key in keys for tag in self._definition.services[key].get("build", {}).get("tags", ())]
+        if self.target.registry:
+            await super()._deliver(image, sources)
+        else:
+            names[:0] = [self.target.image_name(source.name, image) for source in sources]
+        await self._node.load(image, *(str(parse_reference(name)) for name in names))

@@ -6,7 +6,8 @@ runtime shows neither to pods nor to Docker's clients. After the build, the engi
 
 The exporter ``moby``, which buildx asks for and only dockerd has, lists the image for Docker's clients. The exporter
 ``image`` only puts it on the node. A push is done by a second exporter, which has the client's names.
-The exporter ``sextant-blobs`` names nothing, and hard-links the image's blobs into the client's ``folder``.
+The exporter ``sextant-blobs`` names nothing, and hard-links the image's blobs into the client's ``folder``. Such
+a build is left out of BuildKit's history, whose records take longer to write than a short build takes to run.
 """
 
 import asyncio
@@ -70,6 +71,7 @@ def stage_exports(request: Message) -> list[Export]:
         is_pushed = attributes.get("push") in _TRUE
         export = Export(f"{_staged_prefix(request.ref)}{number}", names, is_for_docker, is_pushed, folder)
         exports.append(export)
+        request.is_internal |= folder is not None
         exporter.type = "image"
         kept = {key: value for key, value in attributes.items() if key not in _OF_THE_STORE}
         write_map(exporter.attributes, kept | {"name": export.staged_name, "store": "true"})

@@ -25,8 +25,8 @@ MESSAGES: Final = messages(
     Exporter: 1 type string, 2 attributes *Entry
     CacheOptions: 4 exports *Exporter
     SolveRequest: 1 ref string, 3 old_exporter string, 4 old_exporter_attributes *Entry, 5 session string, \
-        6 frontend string, 7 options *Entry, 8 cache CacheOptions, 9 entitlements *string, 13 exporters *Exporter, \
-        15 policy_session string
+        6 frontend string, 7 options *Entry, 8 cache CacheOptions, 9 entitlements *string, 11 is_internal bool, \
+        13 exporters *Exporter, 15 policy_session string
     SolveResponse: 1 results *Entry
     StatusRequest: 1 ref string
     StatusResponse: 2 statuses *VertexStatus

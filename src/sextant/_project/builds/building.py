@@ -185,7 +185,9 @@ def check_source(source: Source, boundary: Boundary) -> None:
         check_requirements(PythonProject(directory, boundary=boundary).requirement_files(), directory, boundary)
 
 
-async def seek_approvals(source: Source, options: BuildOptions, sandbox: BuildSandbox, cache: BuildCache) -> None:
+async def seek_approvals(
+    source: Source, options: BuildOptions, sandbox: BuildSandbox, cache: BuildCache | None = None
+) -> None:
     """Ask now what the source's build would ask."""
     if source.kind is BuildKind.DOCKERFILE:
         await granted_ssh(source.secrets.ssh, options.ssh, sandbox)

@@ -43,6 +43,7 @@ from sextant.images.building.dockerfile_builders import find_builder
 from sextant.images.building.recipe import Recipe
 from sextant.images.building.steps import BuildError
 from sextant.images.errors import InvalidArgumentError
+from sextant.images.local import LocalImage
 
 _PARALLEL_BUILDS = min((os.cpu_count() or 1) + 1, 6)
 """One more than there are processors, since a build also waits for downloads."""
@@ -167,10 +168,12 @@ class ReleaseBuilder:
                 self._delivery,
                 self._cache.locked(is_shared=True),
             ):  # in turns, so that shared layers are sent once
-                for source in sources:
-                    name = self.target.image_name(source.name, built.image)
-                    await self.target.deliver(built.image, name, self._cache.access)
+                await self._deliver(built.image, sources)
         return [replace(built, source=source) for source in sources]
+
+    async def _deliver(self, image: LocalImage, sources: list[Source]) -> None:
+        for source in sources:
+            await self.target.deliver(image, self.target.image_name(source.name, image), self._cache.access)
 
     async def _build_image(self, sources: list[Source], *, is_alone: bool) -> Artifact:
         """Build the first of ``sources``. Builds of one Dockerfile take turns, so that their common steps run once.

@@ -16,10 +16,15 @@ from sextant.runtime.errors import AlreadyExistsError, FailedPreconditionError, 
 from sextant.runtime.system.records import RecordStore
 
 _VERSION = "v1"
+_TEMPORARY_LEASE = "buildkit/lease.temporary"
 
 
 class Table:
-    """The records of one kind. A change is durable when its method returns. Callers never modify a record in place."""
+    """The records of one kind. A change is durable when its method returns. Callers never modify a record in place.
+
+    The exceptions are BuildKit's temporary leases, which change dozens of times in each build. BuildKit deletes them
+    when it starts, so they need not outlast a power cut.
+    """
 
     def __init__(self, directory: Path, must_store: Callable[[str], bool]) -> None:
         self.kind = directory.name
@@ -49,6 +54,10 @@ class Table:
     def _files(self) -> RecordStore:
         make_dir(self._directory)
         return RecordStore(self._directory, is_durable=True)
+
+    @cached_property
+    def _unsynced_files(self) -> RecordStore:
+        return RecordStore(self._files.directory, is_durable=False)
 
     def find(self, namespace: str, key: str) -> JSONObject | None:
         return self._records.get(namespace, {}).get(key)
@@ -87,15 +96,17 @@ class Table:
             self._batched.update((namespace, key) for key in records)
 
     def _store(self, namespace: str, key: str, record: JSONObject | None) -> None:
-        self._files.put(_file_name(namespace, key), {"namespace": namespace, "key": key, "value": record})
+        files = self._unsynced_files if record and _is_temporary(record) else self._files
+        files.put(_file_name(namespace, key), {"namespace": namespace, "key": key, "value": record})
 
     def delete(self, namespace: str, key: str) -> None:
-        self.get(namespace, key)
+        record = self.get(namespace, key)
         if (namespace, key) in self._batched:
             self._store(namespace, key, None)
         elif self._directory.exists():
             self._files.delete(_file_name(namespace, key))
-            fsync_dir(self._directory)
+            if not _is_temporary(record):
+                fsync_dir(self._directory)
         del self._records[namespace][key]
         self.on_release()
 
@@ -139,6 +150,10 @@ class Records:
             for table in self.tables.values():
                 table.store_all(name)
             namespaces.put("", name, {"name": name, "labels": {}})
+
+
+def _is_temporary(record: JSONObject) -> bool:
+    return "resources" in record and _TEMPORARY_LEASE in (record.get("labels") or ())
 
 
 def _file_name(namespace: str, key: str) -> str:

@@ -1,5 +1,6 @@
 """Builds the images of a project of containers, with the builder and under the names that its workloads have."""
 
+import asyncio
 import contextlib
 from collections.abc import Sequence
 from dataclasses import replace
@@ -7,6 +8,7 @@ from dataclasses import replace
 from sextant._compose.builder import Building, ServiceBuilder
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.definition import Definition
+from sextant._compose.engine.project import Project
 from sextant._compose.workloads.reading import service_options
 from sextant._compose.workloads.session import Session
 from sextant._project.builds.release import Release, read_project
@@ -15,6 +17,7 @@ from sextant._project.deploying.target import Target
 from sextant.api._projects import resource_name
 from sextant.client.kubeconfig import load
 from sextant.cluster.images import open_build_cache
+from sextant.cluster.layout import Layout
 from sextant.images.remote.access import user_access
 
 _BUILD_KEYS = ("build", "image", "platform", "pull_policy")
@@ -23,7 +26,7 @@ _BUILD_KEYS = ("build", "image", "platform", "pull_policy")
 @in_session
 async def build_images(session: Session, services: Sequence[str], *, is_forced: bool) -> None:
     assert session.definition is not None
-    definition, target = _only_builds(session.definition), _target(session)
+    definition, target = _only_builds(session.definition), _target(session.layout, session.place[1])
     names = list(dict.fromkeys([*definition.build_contexts(services), *services]))
     options = service_options(session, lambda: definition, names)
     cache = open_build_cache(session.layout, user_access(), session.output.build_progress)
@@ -41,14 +44,15 @@ async def build_images(session: Session, services: Sequence[str], *, is_forced: 
         await ServiceBuilder(options, target, cache, policy, session.output.event, updates).build(release, None, ())
 
 
-@in_session
-async def remove_earlier_builds(session: Session, services: Sequence[str]) -> None:
+def remove_earlier_builds(project: Project, services: Sequence[str]) -> None:
     """Remove unused images. The latest ones stay, as they have Compose's names too."""
-    await _target(session).remove_unused_images(list(map(resource_name, services)), keep=())
+    assert project.place, "it has been built"
+    target = _target(project.layout, project.place[1])
+    asyncio.run(target.remove_unused_images(list(map(resource_name, services)), keep=()))
 
 
-def _target(session: Session) -> Target:
-    return Target(session.layout, load([session.layout.kubeconfig]).client_config(), session.place[1])
+def _target(layout: Layout, namespace: str) -> Target:
+    return Target(layout, load([layout.kubeconfig]).client_config(), namespace)
 
 
 def _only_builds(definition: Definition) -> Definition:
