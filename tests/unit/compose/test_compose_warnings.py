@@ -65,3 +65,8 @@ def test_a_copy_of_a_warning_keeps_its_fields():
     warning = ComposeWarning("text", "a", ["build.ssh"])
     for other in (copy.deepcopy(warning), pickle.loads(pickle.dumps(warning))):
         assert (other, other.service, other.keys) == ("text", "a", ("build.ssh",))
+
+
+def test_a_build_context_outside_the_project_is_a_warning_of_the_build(define, tmp_path):
+    definition = define(f"a: {{build: {{context: ., additional_contexts: [b={tmp_path.parent}]}}}}")
+    assert [one.keys for one in warnings_of(definition, "a")] == [("build.additional_contexts",)] * 2
