@@ -12,6 +12,7 @@ import subprocess
 import sys
 import termios
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -118,7 +119,7 @@ def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose, form):
     first = compose("up -d")
     assert first.err.index("my_db-1 Healthy") < first.err.index(f"Container {compose.name}-web-1 Started")
     again = compose("up -d", "PYTHONPROFILEIMPORTTIME=1")
-    assert (again.out, again.err.count("-1 Running"), "dev._pipeline" in again.err) == ("", 2, False)
+    assert (again.out, again.err.count("-1 Running"), "workloads.deploying" in again.err) == ("", 2, False)
     header, db, row = compose("ps").lines
     assert header.split() == ["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"]
     assert ("(healthy)" in db, row.endswith("8080/tcp, 127.0.0.1:5000->80/tcp")) == (True, True)
@@ -167,7 +168,11 @@ def test_run_starts_dependencies_and_runs_once(compose, form):
     until(lambda: compose.states() == {"db": "running", "kept": "exited"})
     assert (compose.folder / "runs").read_text() == "once\n"
     done = compose("run --rm db sh -c 'ls /data; wget -qO- http://db'", "PYTHONPROFILEIMPORTTIME=1")
-    assert (done.out, "orphan containers ([kept])" in done.err, "dev._pipeline" in done.err) == ("db\n", True, False)
+    assert (done.out, "orphan containers ([kept])" in done.err, "workloads.deploying" in done.err) == (
+        "db\n",
+        True,
+        False,
+    )
     (compose.folder / "vars").write_text("A=file\n")
     flags = "--env-from-file vars -e 'B=$(A)' -u nobody -v .:/foo -w /foo --entrypoint 'sh -c'"
     done = compose(f"run --rm {flags} front 'echo $A $B $(id -u) v*'", "COMPOSE_IGNORE_ORPHANS=True")
@@ -367,6 +372,85 @@ def test_down_removes_a_shared_image_with_its_last_user(compose, form):
     removed = compose("down --rmi local").err
     assert [removed.count(f"Image {compose.name}-{name} Removed") for name in ("web", "worker")] == [1, 1]
     assert "No such image" in compose("up -d --no-build", code=1).err
+
+
+def test_images_volumes_stats_and_scale_describe_and_change_the_replicas(compose, form):
+    """Images, Volumes, ScaleBasicCases, ScaleDownAndRecreate."""
+    limited = service(volumes=["data:/data"], mem_limit="64m", init=False, stop_grace_period="0s")
+    compose.define(top={"volumes": {"data": {}, "logs": {}}}, web=limited, other=service(volumes=["logs:/logs"]))
+    compose("up -d")
+    (image,) = json.loads(compose("images --format json web").out)
+    assert (image["ContainerName"], image["Platform"][:6]) == (f"{compose.name}-web-1", "linux/")
+    assert (image["Repository"] in IMAGE, image["Size"] > 0, compose("images -q").lines) == (
+        True,
+        True,
+        [image["ID"][7:]],
+    )
+    assert compose("volumes -q").lines == [f"{compose.name}_data", f"{compose.name}_logs"]
+    compose("exec web touch /data/mark")
+    assert Path(compose("volumes --format {{.Mountpoint}} web").out.strip(), "mark").exists()
+    usage = json.loads(compose("stats --no-stream --format json web").out)
+    assert (usage["MemUsage"].partition(" / ")[2], usage["CPUPerc"][-1], int(usage["PIDs"]) > 0) == ("64MiB", "%", True)
+    compose("scale web=2")
+    assert compose.states() == {"web": "running", "web-2": "running", "other": "running"}
+    compose("scale web=0")
+    assert compose.states() == {"other": "running"}
+
+
+def test_events_and_wait_see_the_end_of_a_container(compose, form):
+    """WaitOnFaster, WaitAndDrop."""
+    compose.define(job=service("until test -e /go; do sleep .1; done; exit 4"), other=service())
+    compose("up -d")
+    with (
+        compose.cluster.running(compose.command("events --json")) as events,
+        compose.cluster.running(compose.command("wait --down-project job")) as waiting,
+    ):
+        seen = Lines(events).seen
+        until(lambda: compose("restart other") and any('"action":"start"' in line for line in seen), 240)
+        compose("exec -d job touch /go")
+        assert waiting.wait(240) == 4
+        until(lambda: any('"action":"destroy"' in line and '"service":"job"' in line for line in seen))
+    ends = [event for event in map(json.loads, seen) if (event["action"], event["service"]) == ("die", "job")]
+    assert [(one["attributes"]["name"], one["attributes"]["exitCode"]) for one in ends] == [
+        (f"{compose.name}-job-1", "4")
+    ]
+    assert compose.states() == {}
+
+
+def test_attach_passes_on_input_and_the_exit_code_and_detaches(compose, form):
+    """AttachRestart."""
+    asking = "while :; do echo code?; read -t 1 c && exit $$c; done"
+    compose.define(shell=service(asking, stdin_open=True, tty=True, init=False, stop_grace_period="0s"))
+    compose("up -d")
+    assert "stdin is not a terminal" in compose("attach shell", stdin="", code=1).err
+    assert compose.at_terminal("attach --detach-keys ctrl-x shell", b"\x18")[0] == 0
+    assert compose.states() == {"shell": "running"}
+    assert compose.at_terminal("attach shell", b"7\r")[0] == 7
+
+
+def test_run_takes_capabilities_and_kill_takes_orphans_if_a_variable_says_so(compose, form):
+    """ComposeRunCapabilities."""
+    compose.define(web=service(), old=service())
+    compose("up -d")
+    compose("run --rm web chown nobody /tmp")
+    assert "not permitted" in compose("run --rm --cap-drop CHOWN --label a=b web chown nobody /tmp", code=1).err
+    compose("exec web chown nobody /tmp")
+    compose.define(web=service())
+    compose("kill")
+    until(lambda: compose.states() == {"web": "exited", "old": "running"})
+    compose("kill", "COMPOSE_REMOVE_ORPHANS=1")
+    until(lambda: compose.states() == {"web": "exited", "old": "exited"})
+
+
+def test_what_workloads_cannot_do_is_refused_with_its_reason(compose, form):
+    compose.define(web=service())
+    compose("up -d")
+    lines = ["pause", "unpause", "top", "export -o files.tar web", "commit web", "exec --privileged web true"]
+    lines += ["events --until 0s", "--all-resources up -d", "create --scale web=1"]
+    for line in lines:
+        done = compose(line, code=int(form == "workloads"))
+        assert ("the reason: " in done.err) == (form == "workloads")
+    assert compose.states() == {"web": "running"}
 
 
 def test_pull_reports_failures(compose):

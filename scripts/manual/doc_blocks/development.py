@@ -13,6 +13,7 @@ import msgspec
 import yaml
 
 from doc_blocks import names, table
+from sextant._compose.limits import Limit
 from sextant._project.compose_file.schema import SERVICE_KEYS
 from sextant.addons.inference.config import Source, Stage
 from sextant.apimachinery.admission import Review, admission_rule
@@ -30,6 +31,14 @@ def compose_keys() -> str:
             by_reason.setdefault(row.ignored, []).append(key)
     rows = [(names(sorted(keys)), reason) for reason, keys in by_reason.items()]
     return table(["Ignored with a warning", "Reason"], rows)
+
+
+def workload_limits() -> str:
+    rows = [(re.sub(r"--[a-z-]+|(?<=the command )\w+", r"`\g<0>`", one.subject), one.reason) for one in Limit]
+    return table(
+        ["Workloads lack", "Because"],
+        [(subject, reason.replace(" '", " `").replace("' ", "` ")) for subject, reason in rows],
+    )
 
 
 def docker_commands() -> str:

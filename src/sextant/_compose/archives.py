@@ -1,29 +1,13 @@
-"""The local side of ``cp``: its two arguments, and the tar archives in which files travel."""
+"""The local side of ``cp``: the tar archives in which files travel."""
 
 import os
 import posixpath
 import tarfile
 from pathlib import Path
-from types import SimpleNamespace
 from typing import IO
 
 from sextant._compose.errors import RefusalError
-
-
-def copied_name(flags: SimpleNamespace) -> str:
-    """Return the service or container that one side of the copy names."""
-    (origin, source), (target, destination) = split_side(flags.source), split_side(flags.destination)
-    if bool(origin) == bool(target):
-        raise RefusalError("copying between services is not supported" if origin else "unknown copy direction")
-    if not (source and destination):
-        raise RefusalError(f"{'destination' if source else 'source'} can not be empty")
-    return origin or target
-
-
-def split_side(argument: str) -> tuple[str, str]:
-    """Return the service, if any, and the path of ``SERVICE:PATH`` or ``PATH``."""
-    service, colon, path = argument.partition(":")
-    return (service, path) if colon and not argument.startswith(("/", ".")) else ("", argument)
+from sextant._compose.requests import Copy
 
 
 def last_name(path: str) -> str:
@@ -41,10 +25,13 @@ def place_in_container(source: str, destination: str, *, is_folder: bool) -> tup
     return posixpath.split(destination.rstrip("/"))
 
 
-def pack(source: Path, name: str, archive: IO[bytes], flags: SimpleNamespace) -> None:
+def pack(copy: Copy, name: str, archive: IO[bytes]) -> None:
+    """Write the source of a copy to ``archive``, under ``name``."""
+    source = Path(copy.source)
+
     def set_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
         member.uname = member.gname = ""
-        if not flags.archive:
+        if not copy.keeps_owners:
             member.uid = member.gid = 0
         return member
 
@@ -53,7 +40,7 @@ def pack(source: Path, name: str, archive: IO[bytes], flags: SimpleNamespace) ->
             for child in source.iterdir():
                 tar.add(child, child.name, filter=set_owner)
         else:
-            tar.add(source.resolve() if flags.follow_link else source, name, filter=set_owner)
+            tar.add(source.resolve() if copy.follows_link else source, name, filter=set_owner)
     archive.flush()
     archive.seek(0)
     os.lseek(archive.fileno(), 0, os.SEEK_SET)  # for a reader of its descriptor

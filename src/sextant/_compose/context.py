@@ -3,14 +3,18 @@
 import os
 from collections.abc import Collection, Iterable
 from pathlib import Path
-from types import SimpleNamespace
+from typing import TYPE_CHECKING
 
 from sextant._compose.definition import Choice, Definition, is_true
 from sextant._compose.output import Output
+from sextant._compose.settings import Settings
 from sextant.cluster.layout import Layout
 
+if TYPE_CHECKING:
+    from sextant._project.trust.approval import Trust
 
-def choice_of(settings: SimpleNamespace) -> Choice:
+
+def choice_of(settings: Settings) -> Choice:
     return Choice(
         settings.files,
         settings.project_name,
@@ -26,13 +30,29 @@ def choice_of(settings: SimpleNamespace) -> Choice:
 class Context:
     """``settings`` are the flags before the verb. A project that has Compose files gets a ``definition``."""
 
-    def __init__(self, settings: SimpleNamespace) -> None:
+    def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.choice = choice_of(settings)
         self.folder = Path(self.choice.directory).resolve()
         self.layout = Layout(settings.data_dir)
         self.output = Output(settings)
         self.definition: Definition | None = None
+        self.former_folder = ""
+        """The folder that its record names, if that has gone and this folder's project is like it."""
+
+    @property
+    def name(self) -> str:
+        """Compose's name for the project."""
+        return self.definition.name if self.definition else ""
+
+    @property
+    def trust(self) -> "Trust":
+        from sextant._project.trust.asking import trust_at_terminal
+
+        settings = self.settings
+        return trust_at_terminal(
+            settings.allowed_paths, approves_all=settings.approves_all, is_strict=settings.is_strict
+        )
 
     def is_set(self, variable: str) -> bool:
         variables = self.definition.model.variables if self.definition else os.environ
@@ -46,6 +66,10 @@ class Context:
     def is_chosen(self, service: str, names: Collection[str]) -> bool:
         """Whether a service is named, or active if none is named."""
         return service in names if names else not self.definition or service in self.definition.services
+
+    def is_muted(self, service: str) -> bool:
+        """Whether a service has ``attach: false``, so that its output is printed only if it is asked for."""
+        return self.definition is not None and self.definition.services.get(service, {}).get("attach") is False
 
     def is_orphan(self, service: str) -> bool:
         return self.definition is not None and not self.definition.has(service)

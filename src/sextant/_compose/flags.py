@@ -1,58 +1,118 @@
-"""What flags mean, and which of them exclude each other, for both forms of a project."""
+"""How a command declares its flags: as the fields of a record, each annotated with a ``Flag`` or an ``Argument``.
 
+    @dataclass(frozen=True, kw_only=True)
+    class StopOptions:
+        timeout: Annotated[int | None, Flag("-t --timeout", "How long it may take.", "SECONDS")] = None
+
+The field's type says how the flag is parsed: a ``bool`` is a switch, a ``tuple`` is repeatable, and an ``int`` is not
+negative. The field's default is the flag's. ``cli._compose`` makes the parser and the help from these records.
+"""
+
+import dataclasses
 import os
 import re
 import sys
+from collections.abc import Iterator
 from datetime import UTC, datetime
-from types import SimpleNamespace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 from sextant._compose.errors import RefusalError
 from sextant.foundation.go.durations import parse_seconds
 
-_ATTACHING = "abort_on_container_exit abort_on_container_failure exit_code_from attach attach_dependencies watch"
-_EXCLUDED = {
-    "detach": _ATTACHING,
-    "wait": _ATTACHING,
-    "no_start": f"{_ATTACHING} wait",
-    "no_build": "build watch",
-    "no_recreate": "force_recreate always_recreate_deps renew_anon_volumes",
-    "attach": "attach_dependencies",
-    "abort_on_container_exit": "abort_on_container_failure",
-    "service_ports": "publish",
-}
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
 
 
-def check_flags(flags: SimpleNamespace) -> None:
-    """Refuse what is wrong whatever the project, before a cluster is started for it."""
-    given = vars(flags)
-    if given.get("menu"):
-        raise RefusalError("--menu is not supported")
-    for one in filter(given.get, _EXCLUDED):
-        for other in filter(given.get, _EXCLUDED[one].split()):
-            raise RefusalError(f"--{one} and --{other} are incompatible".replace("_", "-"))
-    if "no_tty" in given:
-        wants_terminal(flags)
-    if given.get("index") and "services" in given and len(flags.services) != 1:
-        raise RefusalError("--index requires one service to be selected")
-    if not re.fullmatch(r"all|-1|[0-9]{1,9}", given.get("tail", "all")):
-        raise RefusalError(f'invalid argument "{flags.tail}" for "--tail" flag: it is a number, or all')
+class Flag(NamedTuple):
+    """A flag, with its ``names`` separated by spaces. One without a ``summary`` is accepted, but not listed."""
+
+    names: str
+    summary: str = ""
+    metavar: str | None = None
+    choices: str = ""
+    variable: str | None = None
+    """The environment variable that sets it."""
+    shows_variable: bool = False
+    excludes: str = ""
+    """The fields that may not be set together with this one."""
+    needs_file: bool = False
+    """Whether it is refused for a project without a Compose file."""
 
 
-def wants_terminal(flags: SimpleNamespace) -> bool:
+class Argument(NamedTuple):
+    """A positional argument. It is required if its field has no default."""
+
+    metavar: str | None = None
+    is_service: bool = False
+
+
+FORMATS = "table, json, a Go template, or 'table TEMPLATE'."
+Services = Annotated[tuple[str, ...], Argument("[SERVICE]...", is_service=True)]
+OneService = Annotated[str, Argument(is_service=True)]
+Timeout = Annotated[int | None, Flag("-t --timeout", "How long a container may take to stop.", "SECONDS")]
+Index = Annotated[int, Flag("--index", "Which of the service's replicas.", "NUMBER")]
+Format = Annotated[str, Flag("--format", FORMATS, "FORMAT")]
+Since = Annotated[str, Flag("--since", "Only after a time, such as 2026-01-02T13:23:37Z or 42m.", "TIME")]
+Until = Annotated[str, Flag("--until", "Only before a time.", "TIME")]
+WaitTimeout = Annotated[int | None, Flag("--wait-timeout", "The limit of --wait.", "SECONDS")]
+NoColor = Annotated[bool, Flag("--no-color", "Do not colour the names.")]
+NoLogPrefix = Annotated[bool, Flag("--no-log-prefix", "Do not print the names.")]
+OutputFile = Annotated[Path | None, Flag("-o --output", "Write to this file.", "FILE")]
+NoProgress = Annotated[bool, Flag("-q --quiet", "Print no progress.")]
+RemoveOrphans = Annotated[
+    bool, Flag("--remove-orphans", "Also remove services that the Compose file does not have, and one-offs.")
+]
+WAIT_SUMMARY = "Return once the services are running, and healthy if they have a check."
+
+
+def declaration_of(field: "dataclasses.Field[Any]") -> Flag | Argument | None:
+    """Return how a field is given on the command line, or None if the code alone sets it."""
+    annotations = getattr(field.type, "__metadata__", ())
+    return annotations[0] if annotations else None
+
+
+def refuse_excluded_flags(options: "DataclassInstance") -> None:
+    for name, flag in _given_flags(options):
+        for other in flag.excludes.split():
+            if getattr(options, other, None):
+                raise RefusalError(f"--{name} and --{other} are incompatible".replace("_", "-"))
+
+
+def refuse_flags_that_need_a_file(options: "DataclassInstance") -> None:
+    for name, flag in _given_flags(options):
+        if flag.needs_file:
+            raise RefusalError(f"--{name.replace('_', '-')} needs a Compose file")
+
+
+def _given_flags(options: "DataclassInstance") -> Iterator[tuple[str, Flag]]:
+    for field in dataclasses.fields(options):
+        declaration = declaration_of(field)
+        if isinstance(declaration, Flag) and getattr(options, field.name):
+            yield field.name, declaration
+
+
+def wants_terminal(*, tty: bool | None, no_tty: bool | None, reads_stdin: bool) -> bool:
     """Whether the process of ``exec`` or ``run`` gets a terminal: if asked for, or if this process has one."""
-    if flags.tty is not None and flags.no_tty is not None:
+    if tty is not None and no_tty is not None:
         raise RefusalError("--tty and --no-tty can't be used together")
-    has_terminal = os.isatty(0)
-    if flags.tty is None and flags.no_tty is None:
-        return has_terminal and sys.stdout.isatty()
-    is_wanted = bool(flags.tty or flags.no_tty is False)
-    if is_wanted and flags.interactive and not (has_terminal or flags.detach):
-        raise RefusalError("cannot attach stdin to a TTY-enabled container because stdin is not a terminal")
+    if tty is None and no_tty is None:
+        return os.isatty(0) and sys.stdout.isatty()
+    is_wanted = bool(tty or no_tty is False)
+    if is_wanted and reads_stdin:
+        require_terminal()
     return is_wanted
 
 
-def parse_time(text: str) -> float:
-    """Return the Unix time of ``42m`` ago, of a date and time, or of a number of seconds."""
+def require_terminal() -> None:
+    if not os.isatty(0):
+        raise RefusalError("cannot attach stdin to a TTY-enabled container because stdin is not a terminal")
+
+
+def parse_time(text: str) -> float | None:
+    """Return the Unix time of ``42m`` ago, of a date and time, or of a number of seconds; None for ""."""
+    if not text:
+        return None
     try:
         if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
             return float(text)
@@ -63,16 +123,7 @@ def parse_time(text: str) -> float:
         raise RefusalError(f'failed to parse value as time or duration: "{text}"') from error
 
 
-def period_query(flags: SimpleNamespace) -> dict[str, str]:
-    """Return ``--since`` and ``--until`` as the engine takes them."""
-    return {name: f"{parse_time(text):.6f}" for name in ("since", "until") if (text := getattr(flags, name))}
-
-
 def filter_value(text: str, key: str) -> str:
     if not text.startswith(f"{key}="):
         raise RefusalError(f"unknown filter {text}: only {key}=VALUE is supported")
     return text.removeprefix(f"{key}=")
-
-
-def wanted_states(flags: SimpleNamespace) -> list[str]:
-    return [*flags.status, *([filter_value(flags.filter, "status")] if flags.filter else [])]

@@ -1,50 +1,46 @@
 """Finds a project's record and its form through the API server, where the engine's containers do not tell them."""
 
 from collections.abc import Collection
-from types import SimpleNamespace
 
 from sextant._compose.engine.project import Project
 from sextant._compose.errors import NO_FILE, RefusalError
-from sextant._compose.workloads.session import Session, run_verb
+from sextant._compose.workloads.blocking import BlockingSession
+from sextant._compose.workloads.session import Session
 from sextant._docker.access import NoEngineError, wait_for_engine
 from sextant.cluster.settings import load_settings
-from sextant.foundation import exit_codes
 
 
-def locate(project: Project, services: Collection[str], *, creates: bool, wakes: bool) -> bool:
-    """Fill in the project, start the cluster as ``Session.open`` does, and return whether the engine gets the verb."""
-    has_engine = has_workloads = False
+def locate(
+    project: Project, cluster: BlockingSession, services: Collection[str], *, creates: bool, wakes: bool
+) -> bool:
+    """Fill in the project and the session, start the cluster as ``Session.open`` does, and say if it has containers.
 
-    async def look_up(session: Session, _: SimpleNamespace) -> None:
-        nonlocal has_engine, has_workloads
-        was_running = session.is_cluster_running()
-        if not (was_running or creates or wakes):
-            return
-        session.output.is_quiet = True  # a verb on workloads opens a session of its own
-        await session.find(services, creates=creates, wakes=wakes, runs=creates)
-        project.former_folder = session.record.former_folder if session.record else ""
-        if creates and session.definition:  # its form depends on what it had before
-            from sextant._compose.convergence.cluster.records import adopt_if_moved
-
-            await adopt_if_moved(session)
-        project.definition, project.choice, project.name = session.definition, session.choice, session.name
-        if not (session.definition or session.record):  # Docker Compose makes no record, and keeps underscores
-            project.name = session.given_name or session.name
-        project.place = session.place if session.record else None
-        has_workloads = bool(await session.all_services() or await session.one_offs())
-        has_engine = session.is_cluster_running() and await _finds_engine(session, is_starting=not was_running)
-
-    if run_verb(look_up, project.settings, SimpleNamespace()) == exit_codes.INTERRUPTED:
-        raise KeyboardInterrupt
+    That is also the answer if a command that ``creates`` is about to give it some.
+    """
+    has_engine, has_workloads = cluster.call(_look_up(project, cluster.session, services, creates=creates, wakes=wakes))
     if project.former_folder:
         project.output.progress(f"note: this is taken for the project that was in {project.former_folder}")
-    if not (has_engine and _belongs_on_engine(project, services, creates=creates, has_workloads=has_workloads)):
-        return False
-    if project.choice.default_name:
-        project.output.progress(
-            f"note: this folder's project is called {project.choice.default_name}; -p names another"
-        )
-    return True
+    return has_engine and _belongs_on_engine(project, services, creates=creates, has_workloads=has_workloads)
+
+
+async def _look_up(
+    project: Project, session: Session, services: Collection[str], *, creates: bool, wakes: bool
+) -> tuple[bool, bool]:
+    """Return whether the node has an engine, and whether the project has workloads."""
+    was_running = session.is_cluster_running()
+    await session.find(services, creates=creates, wakes=wakes, runs=creates)
+    project.former_folder = session.former_folder = session.record.former_folder if session.record else ""
+    if creates and session.definition:  # its form depends on what it had before
+        from sextant._compose.convergence.cluster.records import adopt_if_moved
+
+        await adopt_if_moved(session)
+    project.definition, project.choice, project.name = session.definition, session.choice, session.name
+    if not (session.definition or session.record):  # Docker Compose makes no record, and keeps underscores
+        project.name = session.given_name or session.name
+    project.place = session.place if session.record else None
+    has_workloads = bool(await session.all_services() or await session.one_offs())
+    has_engine = session.is_cluster_running() and await _finds_engine(session, is_starting=not was_running)
+    return has_engine, has_workloads
 
 
 async def _finds_engine(session: Session, *, is_starting: bool) -> bool:

@@ -6,12 +6,21 @@ workloads' host names, or which dangling volumes were their last. So ``down`` le
 
 import json
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from sextant._compose.engine.project import Project
 from sextant._compose.errors import RefusalError
+from sextant.cluster.layout import Layout
 
 _FORMAT_VERSION = 1
+
+
+class Project(Protocol):
+    """A project in either form, with the name and namespace of its record."""
+
+    layout: Layout
+
+    @property
+    def place(self) -> tuple[str, str] | None: ...
 
 
 class FormerService(NamedTuple):

@@ -2,12 +2,14 @@
 
 import os
 import sys
+from collections.abc import Iterable
 from pathlib import Path
-from types import SimpleNamespace
+from typing import Protocol
 
 import orjson
 
 from sextant import __version__
+from sextant._compose.settings import Settings
 from sextant.foundation._reporting import show, show_exactly
 
 __all__ = ["VERSION", "Output", "show", "show_exactly"]
@@ -16,10 +18,15 @@ VERSION = f"v2.40.0-sextant.{__version__}"
 """Scripts compare the version with that of the Compose which brought a flag."""
 
 
+class _Named(Protocol):
+    @property
+    def name(self) -> str: ...
+
+
 class Output:
     """What one command tells its user."""
 
-    def __init__(self, settings: SimpleNamespace) -> None:
+    def __init__(self, settings: Settings) -> None:
         self.is_quiet = settings.progress == "quiet"
         self._is_json = settings.progress == "json"
         self.shows_builds = True
@@ -40,6 +47,10 @@ class Output:
             show(orjson.dumps({key: value for key, value in fields.items() if value}).decode(), err=True)
         else:
             show(f" {subject} {status} {details}", err=True)
+
+    def report(self, containers: Iterable[_Named], status: str) -> None:
+        for container in containers:
+            self.event("Container", container.name, status)
 
     def warn(self, text: str) -> None:
         show(f"warning: {text}", err=True)

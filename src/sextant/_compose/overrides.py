@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 from sextant._compose.definition import Definition
 from sextant._project.compose_file.host_paths import HostPaths
@@ -44,15 +43,3 @@ def for_one_off(
     boundary = definition.boundary.allowing(*(Path(mount["source"]) for mount in mounts if mount["type"] == "bind"))
     model = replace(definition.model, document=document | {"volumes": declared})
     return replace(definition, model=model, boundary=boundary)
-
-
-def chosen_services(definition: Definition, flags: SimpleNamespace) -> list[str]:
-    """Return the services that ``up`` starts."""
-    named = list(flags.services or definition.services)
-    names = named if flags.no_deps else definition.with_dependencies(named)
-    if not (names or definition.has_all_resources):
-        raise DevError("no service selected")
-    for name in filter(None, (flags.exit_code_from, *flags.attach)):
-        if name not in names:
-            raise DevError(f"no such service: {name}")
-    return names

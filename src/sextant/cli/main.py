@@ -4,7 +4,6 @@ import atexit
 import os
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, NoReturn
 
 import click
@@ -233,7 +232,7 @@ def _run(arguments: list[str], *, is_docker: bool) -> Any:
         require_linux("Sextant's docker")
         from sextant.cli._compose.link import docker
 
-        return docker.main(arguments, "docker", standalone_mode=False, obj=SimpleNamespace(arguments=arguments))
+        return docker.main(arguments, "docker", standalone_mode=False, obj=arguments)
     return cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
 
 

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from sextant._compose.archives import unpack
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.errors import RefusalError
+from sextant._compose.formatting import format_rows
 from sextant._compose.identity import find_record, new_name
-from sextant._compose.workloads.copying import unpack
-from sextant._compose.workloads.listing import format_rows, human_duration
 from sextant._compose.workloads.removal import anonymous_claims, named_claims
+from sextant._docker.times import human_duration
 from sextant._project.records import Record
 from sextant.cli._compose.syntax import compose as group
 from sextant.cli.main import _command_line, cli
@@ -236,7 +237,8 @@ def test_ps_has_dockers_templates_and_durations():
 
 @pytest.mark.long
 def test_the_quick_verbs_load_none_of_devs_machinery():
-    script = "import sys, sextant._compose.workloads.run; print(*sys.modules)"
+    modules = (f"sextant._compose.{name}" for name in ("commands.run", "workloads.backend", "workloads.run"))
+    script = f"import sys, {', '.join(modules)}; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
     assert {
         "sextant._project.manifests.workloads",

@@ -14,6 +14,7 @@ from sextant._compose.convergence import handover
 from sextant._compose.engine import client
 from sextant._compose.engine.client import Engine, NoEngineError
 from sextant._compose.engine.project import Project
+from sextant._compose.settings import Settings
 from sextant._project.errors import DevError
 from sextant.cluster.layout import Layout
 
@@ -86,7 +87,7 @@ def status_of(mode):
 def keep_files(replies, tmp_path):
     replies["/containers/c/changes"] = 200, [{"Path": "/a", "Kind": 1}, {"Path": "/b", "Kind": 1}]
     replies["/containers/c/json"] = 200, {"Mounts": [], "HostConfig": {}, "State": {"Status": "exited"}}
-    project = Project(SimpleNamespace(**handover._SETTINGS, data_dir=tmp_path))
+    project = Project(Settings(data_dir=tmp_path))
     project.place = ("shop", "default")
 
     def keep():

@@ -1,18 +1,17 @@
 """Which of a project's inputs each verb of ``sextant compose`` needs, and when it gives up."""
 
-import asyncio
 import json
 import os
 from itertools import count
-from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._compose.commands import pull
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.options import ServiceOptions
-from sextant._compose.workloads import logs, pulling, run
+from sextant._compose.workloads import run
 from sextant._compose.workloads.session import REMOVED_BY, Session
 from sextant._project.errors import DevError
 from sextant.api._projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
@@ -53,10 +52,9 @@ def test_config_of_a_service_has_only_its_resources():
 async def test_pull_renews_latest_and_fails_for_an_image_that_can_be_built(monkeypatch):
     definition = define("services: {a: {image: a, build: .}, b: {image: 'b:1'}}")
     session = AsyncMock(definition=definition, output=Mock(is_quiet=False))
-    monkeypatch.setattr(pulling, "try_pulls", AsyncMock(side_effect=lambda _, images: {one: one for one in images}))
-    switches = dict.fromkeys(("quiet", "include_deps", "ignore_buildable", "ignore_pull_failures"), False)
+    monkeypatch.setattr(pull, "try_pulls", AsyncMock(side_effect=lambda _, images: {one: one for one in images}))
     with pytest.raises(RefusalError, match=r"^a$"):
-        await pulling.pull(session, SimpleNamespace(services=(), policy="missing", **switches))
+        await pull._pull(session, pull.PullOptions(policy="missing"))
     assert session.output.warn.call_args.args[0].endswith("sextant compose build a")
 
 
@@ -81,26 +79,8 @@ async def test_the_ended_container_of_a_killed_run_is_removed(is_killed, phase, 
     assert (len(await Session.one_offs(session)), session.delete_pod.await_count) == (left, 1 - left)
 
 
-def test_a_signal_while_the_session_closes_is_an_interruption(monkeypatch):
-    monkeypatch.setattr(Session, "close", AsyncMock(side_effect=asyncio.CancelledError))
-    assert compose("ps").exit_code == 130
-
-
 def test_a_verb_that_only_compose_has_is_suggested():
     assert "\tcompose restart" in CliRunner().invoke(cli, ["restart", "web"]).stderr
-
-
-async def test_logs_of_an_index_are_those_of_one_container_which_must_exist(monkeypatch):
-    containers = [Mock(number=number, status={}) for number in (1, 2)]
-    printer = Mock(copy=AsyncMock())
-    monkeypatch.setattr(logs, "containers_of", lambda _: containers)
-    monkeypatch.setattr(logs, "Printer", lambda *_: printer)
-    session = AsyncMock(definition=None, is_chosen=lambda *_: True)
-    flags = {"services": ["web"], "tail": "all", "since": "", "until": "", "follow": False}
-    await logs.logs(session, SimpleNamespace(index=2, **flags))
-    printer.copy.assert_awaited_once_with(containers[1], allRuns="true")
-    with pytest.raises(RefusalError, match='service "web" is not running container #3'):
-        await logs.logs(session, SimpleNamespace(index=3, **flags))
 
 
 def test_a_hash_needs_the_env_file_that_it_covers():
@@ -149,12 +129,3 @@ def test_config_without_interpolation_has_what_is_implied():
 def test_config_lists_the_models_that_services_use():
     define("services: {a: {image: a, models: [chat]}}\nmodels: {chat: {model: ai/small}, spare: {model: ai/large}}")
     assert compose("config --models").stdout == "ai/small\n"
-
-
-def test_the_handover_to_dev_has_the_settings_of_a_compose_without_flags():
-    from sextant._compose.context import choice_of
-    from sextant._compose.convergence.handover import _SETTINGS
-    from sextant.cli._compose.syntax import compose
-
-    defaults = compose.make_context("compose", ["up"]).params
-    assert choice_of(SimpleNamespace(**_SETTINGS)) == choice_of(SimpleNamespace(**defaults))

@@ -4,8 +4,9 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from sextant._compose import labels
+from sextant._compose.commands.removing import DownOptions, take_down
+from sextant._compose.containers.backend import ContainerBackend
 from sextant._compose.engine.project import Project
-from sextant._compose.verbs import down
 
 
 def summary(name, own_labels, state="exited", volume="other"):
@@ -34,7 +35,8 @@ def test_down_removes_the_container_of_a_failed_pre_start_hook(tmp_path):
     hook = {"com.docker.compose.hook": "pre_start"}
     others = [summary("busy", hook, "running"), summary("of-web", hook | {labels.SERVICE: "web"}), summary("bare", {})]
     project = project_in(tmp_path, [replica("db", tmp_path), summary("failed", hook), *others])
-    down._remove_from_engine(project, project.containers(all=True), SimpleNamespace(timeout=None, volumes=False))
+    project.place = None
+    take_down(ContainerBackend(project), DownOptions())
     assert [call.args[0] for call in project.engine.delete.call_args_list] == ["/containers/failed", "/containers/db"]
 
 

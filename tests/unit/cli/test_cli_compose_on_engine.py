@@ -13,10 +13,11 @@ import pytest
 
 from sextant._compose import labels
 from sextant._compose.engine.client import NoEngineError, Stream
-from sextant._compose.engine.printer import Printer
+from sextant._compose.engine.lines import print_stream
 from sextant._compose.errors import RefusalError
 from sextant._compose.locating import _finds_engine
 from sextant._compose.output import Output
+from sextant._compose.printer import Printer
 from sextant.cluster.layout import Layout
 from sextant.foundation import yamlio
 from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
@@ -109,6 +110,11 @@ def test_the_everyday_verbs_import_nothing_slow(replies, line, text):
     assert set(SLOW_IMPORTS) & set(result.stderr.split()) == set()
 
 
+def test_logs_of_an_index_are_those_of_one_container_which_must_exist(replies):
+    assert compose("logs --index 1 web").stdout == "web-1  | listening\n"
+    assert 'service "web" is not running container #2' in compose("logs --index 2 web").stderr
+
+
 def chunked(data, size, end=b"0\r\n\r\n"):
     near, far = socket.socketpair()
     pieces = (data[start : start + size] for start in range(0, len(data), size))
@@ -120,9 +126,9 @@ def chunked(data, size, end=b"0\r\n\r\n"):
 
 def test_lines_are_whole_however_they_arrive(capsysbinary):
     data = frame(1, b"a") + frame(2, b"\xff\n") + frame(1, b"b\n\nc")
-    printer = Printer(SimpleNamespace(has_colours=False), SimpleNamespace(no_log_prefix=False))
+    printer = Printer(SimpleNamespace(has_colours=False))
     for size in range(1, len(data) + 1):
-        printer.copy("x", chunked(data, size), keeps_stderr=True)
+        print_stream(printer, "x", chunked(data, size), keeps_stderr=True)
         assert capsysbinary.readouterr() == (b"x  | ab\nx  | \nx  | c\n", b"x  | \xff\n")
 
 

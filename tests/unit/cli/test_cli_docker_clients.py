@@ -27,7 +27,7 @@ def client(monkeypatch):
 
 
 def link(line):
-    return CliRunner().invoke(docker, line.split(), obj=SimpleNamespace(arguments=line.split()))
+    return CliRunner().invoke(docker, line.split(), obj=line.split())
 
 
 @pytest.mark.parametrize(
@@ -104,13 +104,13 @@ async def test_a_name_comes_before_an_id_of_either_kind(monkeypatch, name, messa
     monkeypatch.setattr(containers, "_all_containers", AsyncMock(return_value=[of_compose]))
     monkeypatch.setattr(engine, "list_containers", AsyncMock(return_value=[{"Id": "caf111", "Names": ["/cafe"]}]))
     with pytest.raises(RefusalError, match=message):
-        await containers._open(Mock(), name)
+        await containers.open_container(Mock(), name)
 
 
 async def test_of_two_volumes_with_one_name_none_is_removed(monkeypatch, capsys):
     monkeypatch.setattr(volumes, "_all_volumes", AsyncMock(return_value=[SimpleNamespace(name="db")]))
     monkeypatch.setattr(engine, "list_volumes", AsyncMock(return_value={"db": False}))
-    assert await volumes.remove(Mock(), SimpleNamespace(names=["db"], force=True)) == 1
+    assert await volumes.remove(Mock(), volumes.RemoveOptions(names=("db",), force=True)) == 1
     assert "each have a volume db" in capsys.readouterr().err
 
 

@@ -1,7 +1,6 @@
 """A link named ``docker``: what it refuses, whose things it reaches, and that it is not taken for Docker."""
 
 import sys
-from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -63,7 +62,7 @@ async def test_image_prune_keeps_what_is_needed_or_cannot_be_built(monkeypatch, 
     monkeypatch.setattr("sextant.cluster.images.NodeImageStore", lambda _: Mock(prune=prune))
     session = AsyncMock(is_cluster_running=lambda: True, output=Mock())
     session.client.list.return_value = {"items": [{"spec": {"containers": [{"image": "sextant.local/web:1"}]}}]}
-    await system.prune_images(session, SimpleNamespace(all=is_all, force=True))
+    await system.prune_images(session, system.PruneOptions(all=is_all, force=True))
     assert capsys.readouterr().out.splitlines()[1:] == [f"deleted: {name}" for name in expected]
 
 
@@ -77,14 +76,17 @@ async def test_image_prune_keeps_what_is_needed_or_cannot_be_built(monkeypatch, 
     ],
 )
 async def test_rm_takes_no_running_container_and_no_other_replica(monkeypatch, state, replicas, force, code):
-    monkeypatch.setattr(containers, "_open", AsyncMock(return_value=Mock(is_one_off=False, replica=Mock(state=state))))
+    monkeypatch.setattr(
+        containers, "open_container", AsyncMock(return_value=Mock(is_one_off=False, replica=Mock(state=state)))
+    )
     monkeypatch.setattr(volumes, "release_anonymous", AsyncMock())
-    monkeypatch.setattr("sextant._compose.workloads.removing.remove_containers", removal := AsyncMock())
-    session = AsyncMock()
+    monkeypatch.setattr("sextant._compose.workloads.removing.Removal", lambda *_: AsyncMock(has_left_files=False))
+    monkeypatch.setattr("sextant._compose.workloads.removal.Remover.delete_workload", removal := AsyncMock())
+    session = AsyncMock(place=("shop", "default"))
     session.services.return_value = [
         Mock(workload={"kind": "Deployment", "metadata": {}, "spec": {"replicas": replicas}})
     ]
-    assert await containers.remove(session, SimpleNamespace(names=["a"], force=force, volumes=False)) == code
+    assert await containers.remove(session, containers.RemoveOptions(names=("a",), force=force)) == code
     assert removal.await_count == 1 - code
 
 
@@ -142,8 +144,8 @@ async def test_only_composes_unused_volumes_are_removed(monkeypatch):
     monkeypatch.setattr(volumes, "is_lent", AsyncMock(side_effect=lambda _, uid: uid == "lent"))
     monkeypatch.setattr(volumes, "_remove", AsyncMock(side_effect=lambda _, volume: removed.append(volume.name)))
     for name in ("manifest", "external", "foreign"):
-        assert await volumes.remove(session, SimpleNamespace(names=[name], force=True)) == 1
-    await volumes.prune(session, SimpleNamespace(all=False, force=True))
+        assert await volumes.remove(session, volumes.RemoveOptions(names=(name,), force=True)) == 1
+    await volumes.prune(session, volumes.PruneOptions(all=False, force=True))
     assert removed == ["anonymous", "dangling"]
-    await volumes.prune(session, SimpleNamespace(all=True, force=True))
+    await volumes.prune(session, volumes.PruneOptions(all=True, force=True))
     assert removed[2:] == ["anonymous", "dangling", "named"]

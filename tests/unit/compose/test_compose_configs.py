@@ -327,7 +327,7 @@ def test_the_hash_follows_only_what_a_container_is_made_of(project):
 
 
 def test_an_unchanged_up_imports_nothing_slow():
-    script = "import sys, sextant._compose.verbs.up; print(*sys.modules)"
+    script = "import sys, sextant._compose.commands.up, sextant._compose.convergence.creation; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", script], text=True).split()
     assert not {"asyncio", "ssl", "msgspec", "sextant.client", "sextant.wire"}.intersection(modules)
 

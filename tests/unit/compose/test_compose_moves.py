@@ -1,12 +1,14 @@
 """The file in which ``down`` leaves the host names and anonymous volumes of a project's workloads."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._compose import dispatch, moves
-from sextant._compose.convergence.cluster import carrying
+from sextant._compose import moves
 from sextant._compose.errors import RefusalError
+from sextant._compose.requests import TakeDown
+from sextant._compose.workloads import removing
 from sextant.cluster.layout import Layout
 
 UNREADABLE = ["", '{"version": 1, "services": []}', '{"version": 2}']
@@ -29,10 +31,11 @@ def test_an_unreadable_file_is_refused_with_a_remedy(tmp_path, text):
 
 
 @pytest.mark.parametrize("text", UNREADABLE)
-def test_an_unreadable_file_does_not_keep_down_from_stopping_workloads(tmp_path, monkeypatch, text):
+async def test_an_unreadable_file_does_not_keep_down_from_stopping_workloads(tmp_path, monkeypatch, text):
     project = project_with(text, tmp_path)
-    monkeypatch.setattr(carrying, "_describe_workloads", lambda _: {"db": moves.FormerService("db", {})})
-    dispatch._prepare_move(project, SimpleNamespace(volumes=False))
+    described = {"db": moves.FormerService("db", {})}
+    monkeypatch.setattr(removing, "_describe_for_containers", AsyncMock(return_value=described))
+    await removing.prepare_move(project, TakeDown((), deletes_volumes=False, images=""))
     (warning,) = project.output.warnings
     assert warning.startswith("containers will not get the host names")
     assert moves._file(project).read_text() == text

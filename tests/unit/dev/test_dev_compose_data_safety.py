@@ -117,7 +117,9 @@ async def test_docker_restart_checks_the_projects_files_from_any_folder(project,
         services=AsyncMock(return_value=[SimpleNamespace(name="a", workload=project["deployment/a"])]),
         output=SimpleNamespace(warn=warnings.append),
     )
-    monkeypatch.setattr(containers, "_open", AsyncMock(return_value=SimpleNamespace(service="a", is_one_off=False)))
+    monkeypatch.setattr(
+        containers, "open_container", AsyncMock(return_value=SimpleNamespace(service="a", is_one_off=False))
+    )
     with pytest.raises(DevError, match="a was created without its mount at /data"):
         await containers._start(session, "shop-a-1", stops_first=True)
     file.unlink()

@@ -25,7 +25,7 @@ from sextant._project.records import Record, read_record, write_record
 from sextant._project.workloads.volumes import claim as new_claim
 from sextant._project.workloads.volumes import mounted_anonymously
 from sextant.apimachinery import meta
-from sextant.cli._compose.syntax import compose
+from sextant.cli._compose.syntax import default_settings
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.cluster.layout import Layout
 from sextant.dev._pipeline.pipeline import Pipeline
@@ -146,7 +146,7 @@ async def test_compose_keeps_the_name_and_volumes_that_an_earlier_dev_gave_a_pro
     monkeypatch.setattr(Session, "is_cluster_running", lambda _: True)
     await write_record(pipeline.client, Record("mine", "default", str(folder), frozenset({"deployment/db"})))
     for _ in range(2):
-        session = Session(SimpleNamespace(**compose.make_context("compose", ["ps"]).params))
+        session = Session(default_settings())
         await session.open()
         options = service_options(session, lambda found=session.definition: found, ["db"])
         record, _ = await Placer(pipeline.client, options, "default").place()

@@ -196,7 +196,9 @@ async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkey
     for name in ("Remover", "Deployer"):
         monkeypatch.setattr(removing, name, Mock(return_value=AsyncMock()))
     session = Mock(place=("shop", "default"), client=Mock(clock=VirtualClock()))
-    assert await removing.remove_containers(session, [], [], None) == (scope == "none")
+    removal = removing.Removal(session, [])
+    await removal.end()
+    assert removal.has_left_files == (scope != "none")
     assert "far is not ready" in capsys.readouterr().err
 
 

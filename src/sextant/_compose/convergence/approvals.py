@@ -11,12 +11,10 @@ def approve_services(project: Project, plan: ProjectPlan, services: Collection[s
     owners = _foreign_owners(project, plan)
     if approve_unasked(plan, services, project.engine, owners):
         return plan
-    from sextant._project.trust.asking import take_trust
     from sextant.client.kubeconfig import load
 
-    trust = take_trust(dict(vars(project.settings)))
     server = load([project.layout.kubeconfig]).client_config().server
-    return approve(plan, services, trust, server, project.engine, project.output.progress, owners=owners)
+    return approve(plan, services, project.trust, server, project.engine, project.output.progress, owners=owners)
 
 
 def _foreign_owners(project: Project, plan: ProjectPlan) -> dict[str, str]:

@@ -9,29 +9,38 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
-from types import SimpleNamespace
+from typing import Protocol
 
 from sextant._compose import labels, ports
+from sextant._compose.backend import Backend
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Names, Place, ServicePlan
 from sextant._compose.convergence.adoption import adopt_volumes
 from sextant._compose.convergence.anonymous import add_anonymous_volumes, anonymous_volumes
-from sextant._compose.convergence.hooks import approved_digests, privileged_digests
 from sextant._compose.convergence.images import Images
 from sextant._compose.convergence.names import with_suffix
 from sextant._compose.convergence.networks import Networks
-from sextant._compose.convergence.order import in_order
-from sextant._compose.convergence.removal import handle_orphans
 from sextant._compose.convergence.stopping import dependents_first, remove_containers, stop_containers
 from sextant._compose.convergence.volumes import Volumes
+from sextant._compose.creation import Creation
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
+from sextant._compose.engine.hooks import approved_digests, privileged_digests
 from sextant._compose.engine.project import Container, Project, list_containers
-from sextant._compose.engine.threads import Background, in_parallel
 from sextant._compose.engine.volumes import mounted
 from sextant._compose.errors import RefusalError
 from sextant._compose.moves import forget_volumes, read_former_services
+from sextant._compose.steps.order import in_order
+from sextant._compose.steps.stopping import handle_orphans
+from sextant._compose.threads import Background, in_parallel
 from sextant._project.workloads.volumes import holds_dependencies
 from sextant.foundation.jsonio import JSONObject
+
+
+class EngineBackend(Backend[Container], Protocol):
+    """The backend of containers."""
+
+    @property
+    def project(self) -> Project: ...
 
 
 @dataclass(slots=True)
@@ -56,17 +65,16 @@ class _Change:
 
 
 class Convergence:
-    """Gives the services ``names`` their containers, as the ``flags`` of ``up`` say. It starts none.
+    """Gives the services ``names`` their containers, as the ``creation`` says. It starts none."""
 
-    The service ``one_off`` gets all that a container needs, and its replicas are left as they are.
-    """
-
-    def __init__(self, project: Project, names: Sequence[str], flags: SimpleNamespace, one_off: str = "") -> None:
+    def __init__(self, backend: EngineBackend, names: Sequence[str], creation: Creation) -> None:
+        project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project
         self._definition = project.definition
-        self._flags = flags
-        self._one_off = one_off
+        self._backend = backend
+        self._creation = creation
+        self._one_off = creation.one_off
         self._existing = project.containers(all=True, one_offs=True)
         if not (project.place and {one.service for one in self._existing if one.place} >= set(names)):
             from sextant._compose.convergence.cluster.records import reserve_names
@@ -74,7 +82,7 @@ class Convergence:
             project.place = reserve_names(project)
             self._existing = project.containers(all=True, one_offs=True)  # a moved folder has only now got its record
         self._plan = plan_project(self._definition, _place(project), names)
-        self._images = Images(project, self._definition, self._plan.services, flags)
+        self._images = Images(project, self._definition, self._plan.services, creation)
         self._networks = Networks(project, self._plan.networks)
         self._volumes = Volumes(project, self._plan.volumes)
         self._former_services = read_former_services(project)
@@ -89,7 +97,7 @@ class Convergence:
         project = self._project
         self._volumes.declare_external()
         # Up to 0.3.0, --yes deleted nothing, and scripts pass it.
-        may_ask = not (self._flags.yes or self._flags.no_recreate or self._one_off)
+        may_ask = not (self._creation.yes or self._creation.no_recreate or self._one_off)
         replaced_volumes = self._volumes.to_replace(may_ask=may_ask)
         users = {one.id: one for key in replaced_volumes for one in self._volumes.users(key)}
         self._existing = [one for one in self._existing if one.id not in users]
@@ -99,17 +107,17 @@ class Convergence:
         surplus = (one for change in changes.values() for one in change.surplus)
         self._duplicates = {(one.service, one.number) for one in surplus if one.docker_folder}
         self._networks.create_missing()
-        remove_containers(project, list(users.values()), self._flags.timeout)
+        remove_containers(project, list(users.values()), self._creation.timeout)
         for key in replaced_volumes:
             self._volumes.remove(key)
         self._volumes.create_missing()
-        has_stopped = self._networks.replace_changed(self._flags.timeout)
-        if self._flags.renew_anon_volumes:
+        has_stopped = self._networks.replace_changed(self._creation.timeout)
+        if self._creation.renew_anon_volumes:
             self._release_anonymous_volumes(changes)
         self._carry_over_volumes([key for key, change in changes.items() if change.new])
         self._create_all(changes)
         has_stopped |= self._retire(changes)
-        handle_orphans(project, self._existing, self._flags)
+        handle_orphans(self._backend, self._creation.timeout, has_flag=self._creation.remove_orphans)
         self._networks.remove_renamed()
         self._images.remove_replaced()
         if has_stopped or any(change.new for change in changes.values()):
@@ -145,12 +153,11 @@ class Convergence:
     def _change(self, plan: ServicePlan, *, has_new_parent: bool) -> _Change:
         if plan.replicas > 1 and "container_name" in plan.entry:
             raise RefusalError(f"service {plan.key} cannot have a 'container_name' and several replicas")
-        flags = self._flags
-        is_forced = flags.force_recreate or flags.renew_anon_volumes
-        is_forced = is_forced if self._is_named(plan.key) else flags.always_recreate_deps
+        creation = self._creation
+        is_forced = creation.forces(plan.key)
         replicas = [one for one in self._existing if one.service == plan.key and not one.is_one_off]
         outdated = [one for one in replicas if is_forced or has_new_parent or self._has_diverged(plan, one)]
-        keeps_scale = replicas and self._one_off and flags.no_recreate
+        keeps_scale = replicas and self._one_off and creation.no_recreate
         scale = len({one.number for one in replicas}) if keeps_scale else plan.replicas
         change, numbers = _Change(), set[int]()
         for container in sorted(replicas, key=lambda one: (one in outdated, one.number, one.place is None)):
@@ -158,16 +165,13 @@ class Convergence:
                 change.surplus.append(container)
                 continue
             numbers.add(container.number)
-            if container in outdated and not flags.no_recreate:
+            if container in outdated and not creation.no_recreate:
                 change.new[container.number] = container
             else:
                 change.kept.append(container)
         first = max(numbers, default=0) + 1
         change.new |= dict.fromkeys(range(first, first + scale - len(numbers)))
         return change
-
-    def _is_named(self, service: str) -> bool:
-        return not self._flags.services or service in self._flags.services
 
     def _has_diverged(self, plan: ServicePlan, container: Container) -> bool:
         summary = container.summary
@@ -238,7 +242,7 @@ class Convergence:
     def _release_anonymous_volumes(self, changes: dict[str, _Change]) -> None:
         from sextant._compose.convergence.cluster.claims import renew_claims
 
-        renewed = [key for key, change in changes.items() if change.new and self._is_named(key)]
+        renewed = [key for key, change in changes.items() if change.new and self._creation.is_named(key)]
         old = [container for key in renewed for container in changes[key].replaced]
         names = {volume["Name"] for volume in anonymous_volumes(self._project, old)}
         leaving = {one.id for change in changes.values() for one in (*change.replaced, *change.surplus)}
@@ -255,7 +259,7 @@ class Convergence:
             return
         from sextant._compose.convergence.cluster.carrying import restore_claims
 
-        kept = [key for key in former if not (self._flags.renew_anon_volumes and self._is_named(key))]
+        kept = [key for key in former if not (self._creation.renew_anon_volumes and self._creation.is_named(key))]
         restore_claims(self._project, {name: uid for key in kept for name, uid in former[key].items()})
         forget_volumes(self._project, list(former))
 
@@ -287,7 +291,7 @@ class Convergence:
         name = plan.container_name(number)
         output.event("Container", old.name if old else name, "Recreate" if old else "Creating")
         body = self.body(service, number)
-        is_renewed = self._flags.renew_anon_volumes and self._is_named(service)
+        is_renewed = self._creation.renew_anon_volumes and self._creation.is_named(service)
         add_anonymous_volumes(self._project, body, self._images.of(service), None if is_renewed else old)
         holder = old or next((one for one in self._existing if one.name == name), None)
         if old:
@@ -301,12 +305,14 @@ class Convergence:
 
     def _retire(self, changes: dict[str, _Change]) -> bool:
         """Remove what is replaced or surplus, and stop what has to start again. Return whether there was any."""
-        project, seconds = self._project, self._flags.timeout
+        project, seconds = self._project, self._creation.timeout
         updated = {key for key, change in changes.items() if change.replaced}
 
         def must_restart(container: Container) -> bool:
             needs = self._definition.dependencies(container.service)
-            gets_port = not (self._flags.no_start or self._flags.no_recreate) and ports.can_return(container.summary)
+            gets_port = not (self._creation.no_start or self._creation.no_recreate) and ports.can_return(
+                container.summary
+            )
             had_duplicate = (container.service, container.number) in self._duplicates  # which has changed its files
             return gets_port or had_duplicate or any(needs[name].get("restart") for name in updated & needs.keys())
 
@@ -324,7 +330,7 @@ class Convergence:
 
     def _remove_replaced(self, container: Container) -> None:
         with ignoring(NOT_FOUND):
-            self._project.engine.post(f"{container.path}/stop", {"t": self._flags.timeout})
+            self._project.engine.post(f"{container.path}/stop", {"t": self._creation.timeout})
             self._project.engine.delete(container.path, {"force": True})
 
     def _remove_old_dependencies(self, replaced: Container) -> None:

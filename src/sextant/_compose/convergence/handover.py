@@ -9,26 +9,18 @@ import tarfile
 from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.definition import Choice, Definition, load_definition
 from sextant._compose.engine.client import NOT_FOUND, EngineError
 from sextant._compose.engine.project import Container, Place, Project, list_containers, place_of
-from sextant._compose.engine.threads import in_parallel
 from sextant._compose.engine.volumes import mounted
+from sextant._compose.settings import Settings
+from sextant._compose.threads import in_parallel
 from sextant._docker.access import wait_for_engine
 from sextant._project.errors import DevError
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
-
-_SETTINGS = {
-    **dict.fromkeys(("files", "profiles", "env_files", "allowed_paths"), ()),
-    **dict.fromkeys(("project_name", "project_directory", "progress"), ""),
-    **dict.fromkeys(("compatibility", "all_resources"), False),
-    "no_ansi": True,
-}
-"""Those of a ``compose`` without flags."""
 
 
 async def hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
@@ -46,7 +38,7 @@ def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
     from sextant._compose.convergence.adoption import adopt_volumes
     from sextant._compose.convergence.cluster.records import read_own_record
 
-    project = Project(SimpleNamespace(**_SETTINGS, data_dir=layout.root))
+    project = Project(Settings(data_dir=layout.root, no_ansi=True))
     project.place = place
     record = read_own_record(project)
     project.name, project.folder = record.compose_name, Path(record.folder)

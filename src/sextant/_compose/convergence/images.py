@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from types import SimpleNamespace
 
+from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition
 from sextant._compose.engine.client import NOT_FOUND, ignoring
 from sextant._compose.engine.project import Project
@@ -18,12 +18,10 @@ _PERIODS = {"daily": "1d", "weekly": "1w"}
 class Images:
     """The images of some services. ``references`` has the node's name for each service's."""
 
-    def __init__(
-        self, project: Project, definition: Definition, services: Iterable[str], flags: SimpleNamespace
-    ) -> None:
+    def __init__(self, project: Project, definition: Definition, services: Iterable[str], creation: Creation) -> None:
         self._project = project
         self._definition = definition
-        self._flags = flags
+        self._creation = creation
         self._found: dict[str, JSONObject | None] = {}
         self._pulls: list[str] = []
         self._dated: set[str] = set()
@@ -62,7 +60,7 @@ class Images:
             from sextant._compose.convergence.cluster.builds import build_images
 
             is_outdated = any(self._find(self.references[key]) for key in self._builds)
-            build_images(self._project, self._builds, is_forced=self._flags.build or is_outdated)
+            build_images(self._project, self._builds, is_forced=self._creation.build or is_outdated)
             self._found.clear()
         self._built = self._builds
         self._pulls, self._builds = [], []
@@ -76,12 +74,12 @@ class Images:
 
     def _plan_build(self, service: str) -> None:
         exists = self._has_last_build(service)
-        if self._flags.no_build:
+        if self._creation.no_build:
             is_named = self._find(self._definition.image(service)) is not None
             if not exists and (is_named or not self._find(self.references[service])):  # it may have been pulled
                 self.references[service] = self._definition.image(service)
                 self.of(service)
-        elif self._flags.build or not exists or self._definition.services[service].get("pull_policy") == "build":
+        elif self._creation.build or not exists or self._definition.services[service].get("pull_policy") == "build":
             self._builds.append(service)
 
     def _has_last_build(self, service: str) -> bool:
@@ -102,7 +100,7 @@ class Images:
         return True
 
     def _plan_pull(self, name: str, entry: JSONObject) -> None:
-        policy = entry.get("pull_policy", "missing") if self._flags.pull == "policy" else self._flags.pull
+        policy = entry.get("pull_policy", "missing") if self._creation.pull == "policy" else self._creation.pull
         image = self._find(name)
         if not image and policy == "never":
             raise RefusalError(f"No such image: {name}")

@@ -8,7 +8,7 @@ from sextant._compose.convergence.names import with_suffix
 from sextant._compose.convergence.stopping import stop_containers
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
-from sextant._compose.engine.threads import in_parallel
+from sextant._compose.threads import in_parallel
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:

@@ -1,36 +1,13 @@
-"""What follows the removal of containers, and the removal of orphans."""
+"""What follows the removal of containers."""
 
 from collections.abc import Collection, Sequence
-from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.convergence.anonymous import anonymous_volumes
-from sextant._compose.convergence.stopping import remove_container, remove_containers
+from sextant._compose.convergence.stopping import remove_container
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
 from sextant._compose.engine.volumes import claim_of
-
-
-def takes_orphans(project: Project, flags: SimpleNamespace) -> bool:
-    return flags.remove_orphans or project.is_set("COMPOSE_REMOVE_ORPHANS")
-
-
-def handle_orphans(project: Project, containers: Sequence[Container], flags: SimpleNamespace) -> None:
-    """Remove, or warn of, the containers of services that the files do not have, and the one-offs that have ended."""
-    orphans = [
-        one for one in containers if (one.state == "exited" if one.is_one_off else project.is_orphan(one.service))
-    ]
-    if orphans and takes_orphans(project, flags):
-        from sextant._compose.convergence.cluster.services import withdraw
-
-        remove_containers(project, orphans, flags.timeout)
-        withdraw(project)
-    elif orphans and not project.is_set("COMPOSE_IGNORE_ORPHANS"):
-        project.output.warn(
-            f"Found orphan containers ([{' '.join(one.name for one in orphans)}]) for this project. If you removed or "
-            "renamed this service in your compose file, you can run this command with the --remove-orphans flag to "
-            "clean it up."
-        )
 
 
 def remove_failed_hooks(project: Project, services: Collection[str]) -> None:

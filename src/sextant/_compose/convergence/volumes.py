@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 from sextant._compose import labels
 from sextant._compose.convergence.names import with_suffix
-from sextant._compose.convergence.questions import confirm
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
-from sextant._compose.engine.threads import in_parallel
 from sextant._compose.engine.volumes import claim_of, list_volumes, mounted
 from sextant._compose.errors import RefusalError
+from sextant._compose.steps.questions import confirm
+from sextant._compose.threads import in_parallel
 
 if TYPE_CHECKING:
     from sextant._compose.configs.plans import VolumePlan

@@ -8,24 +8,27 @@ import queue
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from functools import partial
-from typing import NamedTuple
 
+from sextant._compose.backend import Exit, History
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, NoEngineError, Stream, ignoring
-from sextant._compose.engine.printer import Printer
+from sextant._compose.engine.lines import print_stream
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.engine.terminal import attach_to
-from sextant._compose.engine.threads import Background
+from sextant._compose.printer import Printer
+from sextant._compose.threads import Background
 from sextant.foundation.jsonio import JSONObject
 
 _NOT_IMPLEMENTED = 501
 
 
-class Exit(NamedTuple):
-    """The end of a container's run."""
+def period_query(since: float | None, until: float | None) -> dict[str, str]:
+    times = {"since": since, "until": until}
+    return {name: f"{time:.6f}" for name, time in times.items() if time is not None}
 
-    container: Container
-    code: int
-    is_restarting: bool
+
+def log_query(history: History) -> dict[str, object]:
+    tail = "all" if history.tail is None else history.tail
+    return {"tail": tail, "timestamps": history.has_timestamps, **period_query(history.since, history.until)}
 
 
 def open_log(project: Project, container: Container, query: Mapping[str, object]) -> Stream | None:
@@ -51,7 +54,7 @@ class Follower:
         project: Project,
         printer: Printer,
         is_watched: Callable[[Container], bool],
-        is_shown: Callable[[Container], bool] = lambda _: True,
+        is_shown: Callable[[Container], bool],
         history: Mapping[str, object] | None = None,
     ) -> None:
         self._project, self._printer = project, printer
@@ -76,12 +79,7 @@ class Follower:
             else:
                 self._follow_log(container, history or {"tail": 0})
 
-    def exits(self, comeback_seconds: float = 0, *, is_endless: bool = False) -> Iterator[Exit]:
-        """Yield each end of a run after its last line, until all containers have ended for good, or ``close``.
-
-        If the last one was stopped, wait ``comeback_seconds`` for it to be restarted or replaced.
-        With ``is_endless``, only ``close`` ends this.
-        """
+    def exits(self, comeback_seconds: float = 0, *, is_endless: bool = False) -> Iterator[Exit[Container]]:
         killed: set[str] = set()
         seconds = 0.0
         while event := self._next_event(None if self._unfinished or is_endless else seconds):
@@ -106,7 +104,6 @@ class Follower:
             self._copies[key].result()
 
     def close(self) -> None:
-        """End ``exits`` after the events that have arrived. Any thread or signal handler may call this."""
         self._inbox.put(None)
 
     def _next_event(self, seconds: float | None) -> JSONObject | None:
@@ -136,7 +133,7 @@ class Follower:
             since = self._ended_at.get(container.id)
             self._follow_log(container, {**(self._history or {}), "tail": None, "since": since})
 
-    def _died(self, container: Container, event: JSONObject) -> Exit:
+    def _died(self, container: Container, event: JSONObject) -> Exit[Container]:
         key, state = container.id, self._state(container)
         self._ended_at[key] = "{}.{:09}".format(*divmod(event["timeNano"], 10**9))
         is_running = state.get("Status") in ("running", "paused")
@@ -167,7 +164,7 @@ class Follower:
         return {}
 
     def _copy(self, container: Container, source: Stream) -> None:
-        copy = partial(self._printer.copy, container.short_name, source, keeps_stderr=self._history is None)
+        copy = partial(print_stream, self._printer, container.short_name, source, keeps_stderr=self._history is None)
         self._copies[container.id] = self._spawn(copy)
 
     def _spawn(self, work: Callable[[], None]) -> Background[None]:

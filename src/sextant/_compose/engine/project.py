@@ -8,13 +8,12 @@ import functools
 import os
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.context import Context
 from sextant._compose.definition import Definition
 from sextant._compose.engine.client import Engine, NoEngineError, Stream
-from sextant._compose.errors import NotRunningError
+from sextant._compose.settings import Settings
 from sextant.api._compose_labels import folder_of_docker_compose
 from sextant.api._project_names import HOME_LABEL, PROJECT_LABEL
 from sextant.cluster.layout import Layout
@@ -106,13 +105,12 @@ def find_place(containers: Iterable[Container], definition: Definition) -> Place
 class Project(Context):
     """``name`` is Compose's name for it. It has no ``place`` before its first ``up``."""
 
-    def __init__(self, settings: SimpleNamespace) -> None:
+    name: str = ""
+
+    def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.engine = Engine(self.layout.docker_socket)
-        self.name = ""
         self.place: Place | None = None
-        self.former_folder = ""
-        """The folder that its record names, if that has gone and this folder's project is like it."""
 
     def is_home(self, folder: str) -> bool:
         """Whether what Docker Compose has made in ``folder``, under the project's name, is this project's.
@@ -182,14 +180,6 @@ class Project(Context):
         own = self.own(one for one in listed if not services or one.service in services)
         wanted = (one for one in own if (all or one.is_active) and (one_offs or not one.is_one_off))
         return sorted(wanted, key=lambda one: (one.is_one_off, one.service, one.number))
-
-    def running(self, service: str, index: int = 0) -> Container:
-        """Return a service's first active container, one-offs last, or the one with an ``index``."""
-        own = self.containers([service], all=True, one_offs=True)
-        for container in own:
-            if container.is_active and index in (0, container.number):
-                return container
-        raise NotRunningError(service, index, has_containers=bool(own))
 
     def volumes(self) -> list[JSONObject]:
         return list(filter(self.owns, self.engine.get("/volumes")["Volumes"] or ()))

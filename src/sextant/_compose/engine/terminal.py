@@ -1,19 +1,17 @@
 """Connects this process's standard streams to a process in a container. The engine itself sees the detach keys."""
 
 import contextlib
-import itertools
 import os
 import signal
 import socket
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, STDERR, Engine, EngineError, Stream, ignoring
-from sextant._compose.engine.threads import Background
+from sextant._compose.signals import forwarding, handling
+from sextant._compose.threads import Background
 from sextant.foundation._platform.terminals import raw_mode
-
-_FORWARDED = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 
 
 def console_size() -> list[int] | None:
@@ -67,27 +65,11 @@ def relay(
 def forwarding_signals(
     engine: Engine, container_id: str, *, kills_at_third: bool = False
 ) -> contextlib.AbstractContextManager[None]:
-    """Send the signals that would end this process to a container instead, whose first process may ignore them."""
-    endings = itertools.count(1)
-
-    def forward(number: int) -> None:
-        if kills_at_third and number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) and next(endings) >= 3:
-            number = signal.SIGKILL.value
+    def send(number: signal.Signals) -> None:
         with ignoring(NOT_FOUND, CONFLICT):  # it has just ended
-            engine.post(f"/containers/{container_id}/kill", {"signal": number})
+            engine.post(f"/containers/{container_id}/kill", {"signal": number.value})
 
-    return handling(_FORWARDED, forward)
-
-
-@contextlib.contextmanager
-def handling(numbers: Iterable[signal.Signals], handle: Callable[[int], object]) -> Iterator[None]:
-    """Handle signals during the block. Under ``nohup``, SIGHUP stays ignored."""
-    with contextlib.ExitStack() as restore:
-        for number in numbers:
-            if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:
-                earlier = signal.signal(number, lambda received, _: handle(received))
-                restore.callback(signal.signal, number, earlier)
-        yield
+    return forwarding(send, kills_at_third=kills_at_third)
 
 
 def _resize(engine: Engine, process: str) -> None:

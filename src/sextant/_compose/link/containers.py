@@ -1,40 +1,34 @@
-"""``docker ps``, ``exec``, ``logs``, ``cp``, ``start``, ``stop``, ``restart`` and ``rm``."""
+"""``docker ps``, ``start``, ``stop``, ``restart`` and ``rm``, and the search for a container by its name."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from types import SimpleNamespace
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 from sextant._compose import labels
-from sextant._compose.archives import copied_name
+from sextant._compose.commands.listing import NoTrunc, OnlyIds
+from sextant._compose.containers import describing
 from sextant._compose.definition import Choice, load_definition
-from sextant._compose.engine.follower import open_log
 from sextant._compose.engine.project import Container as EngineContainer
 from sextant._compose.engine.project import Project, place_of
-from sextant._compose.engine.terminal import copy_output
 from sextant._compose.errors import NotBuiltInError, RefusalError
-from sextant._compose.flags import wants_terminal
+from sextant._compose.flags import Flag, Format
 from sextant._compose.formatting import format_rows
 from sextant._compose.link import engine
-from sextant._compose.link.selecting import Filters, choose_owner, for_each
+from sextant._compose.link.commands import session_command
+from sextant._compose.link.selecting import Filters, Names, choose_owner, for_each
 from sextant._compose.output import show
-from sextant._compose.verbs import cp, listing
-from sextant._compose.verbs.exec import execute_in as execute_in_container
-from sextant._compose.verbs.logs import log_query
-from sextant._compose.workloads.copying import copy_with
-from sextant._compose.workloads.executing import execute_in
+from sextant._compose.workloads.describing import row_of
 from sextant._compose.workloads.lifecycle import save_unkept_files
-from sextant._compose.workloads.listing import ACTIVE, row_of
-from sextant._compose.workloads.logs import Printer, history_query, period_of, separate_streams
-from sextant._compose.workloads.session import Container, Session, containers_of, run_verb
+from sextant._compose.workloads.session import Container, Session, containers_of
+from sextant._compose.workloads.states import has_started
 from sextant._project.records import Record, list_records, read_record
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS, start_service, stop_pods, stop_service
-from sextant.foundation.clock import timeout
+from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
@@ -46,7 +40,7 @@ class _NoSuchContainerError(RefusalError):
     """No container has a name or an id."""
 
 
-class _EngineContainerError(NotBuiltInError):
+class EngineContainerError(NotBuiltInError):
     """A name or an id is that of a container of the engine."""
 
     def __init__(self, name: str, summary: JSONObject) -> None:
@@ -59,130 +53,109 @@ class _Found(NamedTuple):
     container: Container
 
 
-async def ps(session: Session, flags: SimpleNamespace) -> None:
-    filters = Filters(flags.filter, {"name": (), "id": (), "status": (*State, "paused", "dead")})
+@dataclass(frozen=True, kw_only=True)
+class PsOptions:
+    all: Annotated[bool, Flag("-a --all", "Also stopped containers.")] = False
+    filter: Annotated[
+        tuple[str, ...], Flag("-f --filter", "Only those with this name, id or status; repeatable.", "KEY=VALUE")
+    ] = ()
+    quiet: OnlyIds = False
+    format: Format = ""
+    no_trunc: NoTrunc = False
+
+
+async def ps(session: Session, options: PsOptions) -> None:
+    filters = Filters(options.filter, {"name": (), "id": (), "status": (*State, "paused", "dead")})
 
     def is_listed(name: str, container_id: str, state: str) -> bool:
-        is_in_state = flags.all or "status" in filters.patterns or state in (*ACTIVE, "paused")
+        is_in_state = options.all or "status" in filters.patterns or state in ("running", "restarting", "paused")
         return is_in_state and filters.admit(name=[name, f"/{name}"], id=[container_id], status=[state])
 
     dated_rows: list[tuple[float, JSONObject]] = []
     for record, container in await _all_containers(session):
         if is_listed(container.name, container.id, container.replica.state):
             session.record = record
-            row = {"ID": container.id} if flags.quiet else await row_of(session, container, is_whole=flags.no_trunc)
+            row = {"ID": container.id} if options.quiet else await row_of(session, container, is_whole=options.no_trunc)
             created = meta.creation_timestamp(container.replica.pod)
             dated_rows.append((datetime.fromisoformat(created).timestamp() if created else 0, row))
     for summary in await engine.list_containers(session):
-        row = listing.row_of(EngineContainer(summary), is_whole=flags.no_trunc)
+        row = describing.row_of(EngineContainer(summary), is_whole=options.no_trunc)
         if is_listed(row["Name"], summary["Id"], summary["State"]):
             dated_rows.append((summary["Created"], row))
     rows = [row for _, row in sorted(dated_rows, key=lambda dated: -dated[0])]
-    if flags.quiet:
-        lines = [row["ID"] if flags.no_trunc else row["ID"][:12] for row in rows if row["ID"]]
+    if options.quiet:
+        lines = [row["ID"] if options.no_trunc else row["ID"][:12] for row in rows if row["ID"]]
     else:
-        lines = format_rows(rows, _TABLE if flags.format in (None, "table") else flags.format)
+        lines = format_rows(rows, _TABLE if options.format in ("", "table") else options.format)
     for line in lines:
         show(line)
 
 
-def execute(settings: SimpleNamespace, flags: SimpleNamespace) -> int | None:
-    return _on_either(_execute_in_pod, execute_in_container, settings, flags)
+@dataclass(frozen=True, kw_only=True)
+class StartOptions:
+    names: Names
 
 
-def logs(settings: SimpleNamespace, flags: SimpleNamespace) -> int | None:
-    return _on_either(_logs_of_pod, _logs_of_container, settings, flags)
-
-
-def copy(settings: SimpleNamespace, flags: SimpleNamespace) -> int | None:
-    return _on_either(_copy_with_pod, cp.copy_with, settings, flags)
-
-
-def _on_either(
-    on_pod: Callable[[Session, SimpleNamespace], Awaitable[int | None]],
-    on_container: Callable[[Project, EngineContainer, SimpleNamespace], int | None],
-    settings: SimpleNamespace,
-    flags: SimpleNamespace,
-) -> int | None:
-    """Act on a project's pod or container. Any other container is left to Docker's client."""
-    try:
-        return run_verb(on_pod, settings, flags)
-    except _EngineContainerError as found:
-        if not place_of(found.summary):
-            raise
-        return on_container(Project(settings), EngineContainer(found.summary), flags)
-
-
-def _logs_of_container(project: Project, container: EngineContainer, flags: SimpleNamespace) -> None:
-    if log := open_log(project, container, log_query(flags) | {"follow": flags.follow}):
-        with log:
-            copy_output(log)
-
-
-async def _execute_in_pod(session: Session, flags: SimpleNamespace) -> int:
-    has_terminal = wants_terminal(flags)
-    container = await _open(session, flags.container)
-    if container.replica.state is not State.RUNNING:
-        raise RefusalError(f"container {flags.container} is not running")
-    return await execute_in(session, container, flags, has_terminal=has_terminal)
-
-
-async def _logs_of_pod(session: Session, flags: SimpleNamespace) -> None:
-    query = history_query(flags) | {"follow": str(flags.follow).lower()}
-    printer = Printer(session, SimpleNamespace(**vars(flags), no_log_prefix=True), *period_of(flags))
-    container = await _open(session, flags.container)
-    printer.register([container])
-    if container.replica.has_pod:
-        await asyncio.gather(*(printer.copy(container, stream=stream, **query) for stream in separate_streams()))
-
-
-async def _copy_with_pod(session: Session, flags: SimpleNamespace) -> None:
-    await copy_with(session, await _open(session, copied_name(flags)), flags)
-
-
-async def start(session: Session, flags: SimpleNamespace) -> int:
+async def start(session: Session, options: StartOptions) -> int:
     await session.wake()
-    return await for_each(flags.names, _or_in_engine(session, partial(_start, session), "/start"))
+    return await for_each(options.names, _or_in_engine(session, partial(_start, session), "/start"))
 
 
-async def stop(session: Session, flags: SimpleNamespace) -> int:
+@dataclass(frozen=True, kw_only=True)
+class StopOptions:
+    timeout: Annotated[int | None, Flag("-t --timeout --time", "How long a container may take to stop.", "SECONDS")] = (
+        None
+    )
+    names: Names
+
+
+async def stop(session: Session, options: StopOptions) -> int:
     async def stop_one(name: str) -> None:
-        await _stop(session, await _open(session, name), flags.timeout)
+        await _stop(session, await open_container(session, name), options.timeout)
 
-    return await for_each(flags.names, _or_in_engine(session, stop_one, "/stop", t=flags.timeout))
+    return await for_each(options.names, _or_in_engine(session, stop_one, "/stop", t=options.timeout))
 
 
-async def restart(session: Session, flags: SimpleNamespace) -> int:
+async def restart(session: Session, options: StopOptions) -> int:
     await session.wake()
-    restart_one = partial(_start, session, stops_first=True, grace_seconds=flags.timeout)
-    return await for_each(flags.names, _or_in_engine(session, restart_one, "/restart", t=flags.timeout))
+    restart_one = partial(_start, session, stops_first=True, grace_seconds=options.timeout)
+    return await for_each(options.names, _or_in_engine(session, restart_one, "/restart", t=options.timeout))
 
 
-async def remove(session: Session, flags: SimpleNamespace) -> int:
+@dataclass(frozen=True, kw_only=True)
+class RemoveOptions:
+    force: Annotated[
+        bool, Flag("-f --force", "Also running ones, which are killed. Succeed even if one does not exist.")
+    ] = False
+    volumes: Annotated[bool, Flag("-v --volumes", "Also their anonymous volumes.")] = False
+    names: Names
+
+
+async def remove(session: Session, options: RemoveOptions) -> int:
     await session.wake()
-    harmless = (_NoSuchContainerError,) if flags.force else ()
+    harmless = (_NoSuchContainerError,) if options.force else ()
 
     async def remove_one(name: str) -> None:
         try:
-            await _remove(session, flags, name)
-        except _EngineContainerError as found:
+            await _remove(session, options, name)
+        except EngineContainerError as found:
             await asyncio.to_thread(
-                _remove_from_engine, Project(session.settings), EngineContainer(found.summary), flags
+                _remove_from_engine, Project(session.settings), EngineContainer(found.summary), options
             )
 
-    return await for_each(flags.names, remove_one, harmless)
+    return await for_each(options.names, remove_one, harmless)
 
 
-def _remove_from_engine(project: Project, container: EngineContainer, flags: SimpleNamespace) -> None:
+def _remove_from_engine(project: Project, container: EngineContainer, options: RemoveOptions) -> None:
     from sextant._compose.convergence.cluster.services import withdraw
     from sextant._compose.convergence.removal import release_anonymous_volumes
 
-    project.engine.delete(container.path, {"force": flags.force, "v": flags.volumes})
+    project.engine.delete(container.path, {"force": options.force, "v": options.volumes})
     if container.place:
         project.name, project.place = container.labels[labels.PROJECT], container.place
         withdraw(project)
         if not container.is_one_off:
-            release_anonymous_volumes(project, [container], deletes=flags.volumes)
+            release_anonymous_volumes(project, [container], deletes=options.volumes)
 
 
 def _or_in_engine(
@@ -193,34 +166,38 @@ def _or_in_engine(
     async def act_on_either(name: str) -> None:
         try:
             await act(name)
-        except _EngineContainerError as found:
+        except EngineContainerError as found:
             await engine.call(session, "POST", f"/containers/{found.summary['Id']}{action}", **query)
 
     return act_on_either
 
 
-async def _remove(session: Session, flags: SimpleNamespace, name: str) -> None:
+async def _remove(session: Session, options: RemoveOptions, name: str) -> None:
     from sextant._compose.link.volumes import release_anonymous
-    from sextant._compose.workloads.removing import FILES_LEFT, remove_containers
+    from sextant._compose.workloads.removal import Remover
+    from sextant._compose.workloads.removing import FILES_LEFT, Removal
 
-    container = await _open(session, name)
-    if container.replica.state not in (State.EXITED, State.CREATED) and not flags.force:
+    container = await open_container(session, name)
+    if container.replica.state not in (State.EXITED, State.CREATED) and not options.force:
         remedy = "stop the container before removing or force remove"
         raise RefusalError(f'cannot remove container "{name}": container is {container.replica.state}: {remedy}')
     services = [] if container.is_one_off else await session.services([container.service])
     if any(wanted_replicas(service.workload) > 1 for service in services):
         raise RefusalError(f"the replicas of {container.service} are removed together: use 'docker compose rm'")
-    session.output.is_quiet = True
-    is_copied = await remove_containers(session, services, [container] if container.is_one_off else [], 0)
-    await release_anonymous(session, services, removes=flags.volumes)
-    if not is_copied:
+    removal = Removal(session, services)
+    await removal.begin()
+    if container.is_one_off:
+        await session.end_one_off(container, 0)
+    for service in services:
+        await Remover(session.client, *session.place).delete_workload(service, 0)
+    await removal.end()
+    await release_anonymous(session, services, removes=options.volumes)
+    if removal.has_left_files:
         raise RefusalError(FILES_LEFT)
 
 
 async def _start(session: Session, name: str, *, stops_first: bool = False, grace_seconds: int | None = None) -> None:
-    from sextant._project.workloads.starting import STARTED, wait_for
-
-    container = await _open(session, name)
+    container = await open_container(session, name)
     if container.is_one_off:
         raise RefusalError(f"{name} is a container of 'compose run', which runs only once")
     await _require_mounts(session, container.service)
@@ -228,11 +205,9 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
         await _stop(session, container, grace_seconds)
     service = await _alone(session, container)
     await start_service(session.client, service)
-    try:
-        async with timeout(session.client.clock, CREATION_SECONDS):
-            await wait_for(session.client, *session.place, {meta.name(service.workload): STARTED}, session.report)
-    except TimeoutError as error:
-        raise RefusalError(f"{name} has not started in time: see 'sextant why'") from error
+    patience = Patience(session.clock, CREATION_SECONDS)
+    while not all(map(has_started, await session.services([service.name]))):
+        await patience.sleep_or_raise(RefusalError(f"{name} has not started in time: see 'sextant why'"))
 
 
 async def _require_mounts(session: Session, service: str) -> None:
@@ -282,7 +257,7 @@ async def _all_containers(session: Session) -> list[_Found]:
     return found
 
 
-async def _open(session: Session, name: str) -> Container:
+async def open_container(session: Session, name: str) -> Container:
     """Return the container with a name, or else with an id that begins so, and make its project the session's."""
     every = await _all_containers(session)
     summaries = await engine.list_containers(session)
@@ -292,7 +267,7 @@ async def _open(session: Session, name: str) -> Container:
         owners = [one.record for one in namesakes] + [await _owner(session, one) for one in of_engine]
         index = await choose_owner(session, name, owners)
         if index >= len(namesakes):
-            raise _EngineContainerError(name, of_engine[index - len(namesakes)])
+            raise EngineContainerError(name, of_engine[index - len(namesakes)])
         matches = [namesakes[index]]
     else:
         matches = [one for one in every if len(name) >= _SHORTEST_ID and one.container.id.startswith(name)]
@@ -313,9 +288,16 @@ def _raise_if_in_engine(summaries: list[JSONObject], name: str, *, other_matches
     """Look for a name, and then for an id, with which ``other_matches`` of Compose's ids begin."""
     for summary in summaries:
         if f"/{name.removeprefix('/')}" in summary["Names"]:
-            raise _EngineContainerError(name, summary)
+            raise EngineContainerError(name, summary)
     matches = [one for one in summaries if len(name) >= _SHORTEST_ID and one["Id"].startswith(name)]
     if len(matches) + other_matches > 1:
         raise RefusalError(f"multiple IDs found with provided prefix: {name}")
     if matches:
-        raise _EngineContainerError(name, matches[0])
+        raise EngineContainerError(name, matches[0])
+
+
+PS = session_command(PsOptions, ps)
+START = session_command(StartOptions, start)
+STOP = session_command(StopOptions, stop)
+RESTART = session_command(StopOptions, restart)
+RM = session_command(RemoveOptions, remove)

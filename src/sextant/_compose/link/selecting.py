@@ -1,15 +1,29 @@
 """Which containers or volumes a command means."""
 
 import re
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Annotated
 
 from sextant._compose.errors import RefusalError, UnknownFieldError
+from sextant._compose.flags import Argument, Flag
 from sextant._compose.output import show
+from sextant._compose.steps.questions import is_yes
 from sextant._compose.workloads.session import Session
 from sextant._project.records import Record, list_records, path_text
+from sextant.client._stdio.channels import read_input
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
+
+Names = Annotated[tuple[str, ...], Argument()]
+NoQuestion = Annotated[bool, Flag("-f --force", "Do not ask.")]
+
+
+async def confirm(question: str) -> bool:
+    """Ask without blocking the event loop, so that a signal ends the command."""
+    show(f"{question} [y/N] ", nl=False)
+    return is_yes(await anext(read_input(sys.stdin.fileno()), b""))
 
 
 async def choose_owner(session: Session, name: str, owners: Sequence[Record]) -> int:

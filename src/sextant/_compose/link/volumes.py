@@ -1,15 +1,17 @@
 """``docker volume ls``, ``rm`` and ``prune``. They see only the engine's volumes and those marked as Compose's."""
 
-from types import SimpleNamespace
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Annotated, NamedTuple
 
 from sextant._compose.errors import RefusalError
+from sextant._compose.flags import Flag
 from sextant._compose.link import engine
-from sextant._compose.link.selecting import Filters, choose_owner, for_each
+from sextant._compose.link.commands import session_command
+from sextant._compose.link.selecting import Filters, Names, NoQuestion, choose_owner, confirm, for_each
 from sextant._compose.output import show
 from sextant._compose.workloads.anonymous import DISPOSABLE, leave_dangling
 from sextant._compose.workloads.removal import Remover
-from sextant._compose.workloads.session import Session, confirm
+from sextant._compose.workloads.session import Session
 from sextant._project.deploying.shared_claims import is_lent
 from sextant._project.pipeline.external_claims import anonymous_in_use
 from sextant._project.records import Record, list_records
@@ -43,18 +45,32 @@ class _Volume(NamedTuple):
         return not annotation(self.obj, VOLUME_ANNOTATION)
 
 
-async def ls(session: Session, flags: SimpleNamespace) -> None:
-    filters = Filters(flags.filter, {"name": (), "dangling": ("true", "false", "1", "0")})
+@dataclass(frozen=True, kw_only=True)
+class ListOptions:
+    quiet: Annotated[bool, Flag("-q --quiet", "Only their names.")] = False
+    filter: Annotated[
+        tuple[str, ...], Flag("-f --filter", "name=PATTERN or dangling=true|false; repeatable.", "KEY=VALUE")
+    ] = ()
+
+
+async def ls(session: Session, options: ListOptions) -> None:
+    filters = Filters(options.filter, {"name": (), "dangling": ("true", "false", "1", "0")})
     volumes = [(volume.name, volume.is_used) for volume in await _all_volumes(session)]
     volumes += (await engine.list_volumes(session)).items()
-    if not flags.quiet:
+    if not options.quiet:
         show("DRIVER    VOLUME NAME")
     for name, is_used in sorted(volumes):
         if filters.admit(name=[name], dangling=("false", "0") if is_used else ("true", "1")):
-            show(name if flags.quiet else f"local     {name}")
+            show(name if options.quiet else f"local     {name}")
 
 
-async def remove(session: Session, flags: SimpleNamespace) -> int:
+@dataclass(frozen=True, kw_only=True)
+class RemoveOptions:
+    force: Annotated[bool, Flag("-f --force", "Succeed even if one does not exist.")] = False
+    names: Names
+
+
+async def remove(session: Session, options: RemoveOptions) -> int:
     volumes = await _all_volumes(session)
     of_engine = await engine.list_volumes(session)
 
@@ -71,19 +87,25 @@ async def remove(session: Session, flags: SimpleNamespace) -> int:
             await engine.call(session, "DELETE", f"/volumes/{name}")
         elif (claim := object_name(name)) in map(meta.name, await list_objects(session, PERSISTENTVOLUMECLAIMS)):
             raise RefusalError(f"the claim {claim} is not marked as Compose's volume {name}: see 'sextant get pvc -A'")
-        elif not flags.force:
+        elif not options.force:
             raise RefusalError(f"get {name}: no such volume")
 
-    return await for_each(dict.fromkeys(flags.names), remove_one)
+    return await for_each(dict.fromkeys(options.names), remove_one)
 
 
-async def prune(session: Session, flags: SimpleNamespace) -> None:
-    which = "all" if flags.all else "anonymous"
+@dataclass(frozen=True, kw_only=True)
+class PruneOptions:
+    all: Annotated[bool, Flag("-a --all", "Also named ones, of all projects.")] = False
+    force: NoQuestion = False
+
+
+async def prune(session: Session, options: PruneOptions) -> None:
+    which = "all" if options.all else "anonymous"
     warning = f"WARNING! This will remove {which} local volumes not used by at least one container."
-    if not (flags.force or await confirm(f"{warning}\nAre you sure you want to continue?")):
+    if not (options.force or await confirm(f"{warning}\nAre you sure you want to continue?")):
         raise RefusalError("volume prune has been cancelled")
-    unused = [one for one in await _all_volumes(session) if not one.is_used and (flags.all or one.is_anonymous)]
-    pruned = await engine.prune_volumes(session, includes_named=flags.all)
+    unused = [one for one in await _all_volumes(session) if not one.is_used and (options.all or one.is_anonymous)]
+    pruned = await engine.prune_volumes(session, includes_named=options.all)
     show("Deleted Volumes:" if unused or pruned else "Total reclaimed space: 0B")
     for name in pruned:
         show(name)
@@ -158,3 +180,8 @@ async def _mounted_claims(session: Session) -> set[tuple[str, str]]:
 
 async def list_objects(session: Session, resource: ResourceType) -> list[JSONObject]:
     return ((await session.client.list(resource))["items"] or []) if session.is_cluster_running() else []
+
+
+LS = session_command(ListOptions, ls)
+RM = session_command(RemoveOptions, remove)
+PRUNE = session_command(PruneOptions, prune)

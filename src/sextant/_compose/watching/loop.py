@@ -7,19 +7,22 @@ rebuild, a container that another command has created gets the earlier edits, an
 import asyncio
 import contextlib
 import json
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
-from sextant._compose.convergence.creation import Convergence
-from sextant._compose.convergence.starting import Starter
+from sextant._compose.convergence.creation import Convergence, EngineBackend
+from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition, load_definition
 from sextant._compose.engine.client import EngineError, NoEngineError
-from sextant._compose.engine.printer import Printer
-from sextant._compose.engine.project import Container, Project
+from sextant._compose.engine.lifecycle import services_of
+from sextant._compose.engine.project import Container
 from sextant._compose.errors import RefusalError
 from sextant._compose.output import show
-from sextant._compose.overrides import chosen_services, scaled
+from sextant._compose.overrides import scaled
+from sextant._compose.printer import Printer
+from sextant._compose.steps.restarting import restart_services
+from sextant._compose.steps.starting import Starter
 from sextant._compose.watching.rules import WatchedService
 from sextant._compose.watching.syncing import Edit, execute, sync
 from sextant._project.sources.watch_rules import WatchAction
@@ -40,16 +43,15 @@ _FORESEEN = (SextantError, OSError, TransportError)
 
 
 class Watcher:
-    """Keeps the services that the ``flags`` of ``up`` choose up to date. ``restart`` gets the name of one."""
+    """Keeps the services that a ``creation`` chooses up to date."""
 
-    def __init__(
-        self, project: Project, flags: SimpleNamespace, printer: Printer, restart: Callable[[str], None]
-    ) -> None:
+    def __init__(self, backend: EngineBackend, creation: Creation, printer: Printer) -> None:
+        project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project
-        self._flags = flags
+        self._backend = backend
+        self._creation = creation
         self._printer = printer
-        self._restart = restart
         self._define(project.definition)
         self._seen = self._scan()
         self._stale: dict[str, bool] = {}
@@ -62,7 +64,7 @@ class Watcher:
         """Build and start some services, then watch until interrupted."""
         self._stale = dict.fromkeys(to_start, False)
         with self._reporting():
-            self._converge(list(to_start), self._flags)
+            self._converge(list(to_start), self._creation)
         for service in self.services.values():
             with self._reporting():
                 self._sync(service, set(self._initial_edits(service)))
@@ -72,8 +74,8 @@ class Watcher:
                 self._update(asyncio.run(self._next_scan()))
 
     def _define(self, definition: Definition) -> None:
-        definition = scaled(definition, self._flags.scale)
-        self.services = {key: WatchedService(definition, key) for key in chosen_services(definition, self._flags)}
+        definition = scaled(definition, self._creation.scale)
+        self.services = {key: WatchedService(definition, key) for key in self._creation.chosen(definition)}
         self._definition = self._project.definition = definition
         for key, service in self.services.items():
             for warning in service.warnings:
@@ -143,17 +145,28 @@ class Watcher:
             names = [key for key in self.services if self._stale.get(key) is is_forced]
             if names := [key for key in names if key in due or not is_forced]:
                 show(f"Rebuilding service(s) {json.dumps(names)} after changes were detected...")
-                how = {"services": names, "force_recreate": is_forced, "pull": "policy"}
-                how |= {"no_recreate": False, "renew_anon_volumes": False, "yes": True, "remove_orphans": False}
-                self._converge(names, SimpleNamespace(**vars(self._flags) | how))
+                self._converge(names, self._rebuild_of(names, is_forced=is_forced))
+
+    def _rebuild_of(self, names: list[str], *, is_forced: bool) -> Creation:
+        """Return the command's flags without those that were meant for the first start alone."""
+        return replace(
+            self._creation,
+            services=tuple(names),
+            force_recreate=is_forced,
+            pull="policy",
+            no_recreate=False,
+            renew_anon_volumes=False,
+            yes=True,
+            remove_orphans=False,
+        )
 
     def _reload(self) -> None:
         """Read the Compose files again, and mark the services whose definitions have changed."""
         before = self._definition
-        definition = load_definition(self._project.choice, self._flags.services)
+        definition = load_definition(self._project.choice, self._creation.services)
         if not definition or (definition.name, definition.directory) != (before.name, before.directory):
             raise RefusalError(f"the Compose files no longer define the project {before.name}")
-        definition.require_complete(self._flags.services)
+        definition.require_complete(self._creation.services)
         self._define(definition)
         shared = ("volumes", "networks", "secrets", "configs")
         kinds = {kind for kind in shared if before.model.document.get(kind) != definition.model.document.get(kind)}
@@ -182,7 +195,8 @@ class Watcher:
         rules = {edit.rule for edit in edits}
         has_ended = service.is_built and not self._project.containers([key])
         if has_ended or any(rule.action.endswith("restart") for rule in rules):
-            self._restart(key)
+            restart_services(self._backend, [key], None)
+            show(f'service(s) ["{key}"] restarted')
         for rule, entry in service.rules:
             if rule in rules and rule.action is WatchAction.SYNC_EXEC and rule.command:
                 for container in self._project.containers([key]):
@@ -210,17 +224,17 @@ class Watcher:
             return False
         return True
 
-    def _converge(self, names: list[str], flags: SimpleNamespace) -> None:
+    def _converge(self, names: list[str], creation: Creation) -> None:
         """Build and start services. Their dependencies are awaited, and started if the services never ran."""
         if not names:
             return
         project = self._project
-        is_first = flags is self._flags or not project.containers(names)
-        Convergence(project, names, SimpleNamespace(**vars(flags) | {"build": True})).run()
+        is_first = creation is self._creation or not project.containers(names)
+        Convergence(self._backend, names, replace(creation, build=True)).run()
         for key in filter(self._definition.builder_of, names):
             self._edits.pop(key, None)
         self._stale |= dict.fromkeys(names, False)
         needed = self.services.keys() & self._definition.with_dependencies(names) if is_first else names
-        Starter(project, project.containers(needed, all=True), self._printer).start(flags.wait_timeout)
+        Starter(self._backend, services_of(project.containers(needed, all=True))).start(creation.wait_timeout)
         for key in names:
             del self._stale[key]

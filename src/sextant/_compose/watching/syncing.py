@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from sextant._compose import labels
-from sextant._compose.convergence.hooks import run_hook
-from sextant._compose.engine.printer import Printer
+from sextant._compose.engine.hooks import run_hook
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.errors import RefusalError
+from sextant._compose.printer import Printer
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.sources.watch_rules import WatchRule
 from sextant._project.sync.planning import target_of

@@ -1,4 +1,5 @@
-"""The commands on a project that runs as Deployments and Jobs, service by service, with ``dev``'s machinery.
+"""The backend of a project that runs as Deployments and Jobs, and the session with the API server that it needs.
 
-Each verb is a coroutine that gets a ``Session``. ``deploying``, with all of ``dev``, is imported only for a change.
+Its work is done by coroutines that get a ``Session``. ``backend`` calls them from the commands' threads.
+``deploying``, which loads the builders and the whole pipeline, is imported only if something has to change.
 """

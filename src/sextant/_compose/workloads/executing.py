@@ -1,13 +1,11 @@
-"""``exec``."""
+"""Runs a process in the container of a pod."""
 
-from types import SimpleNamespace
-
-from sextant._compose.context import assignments
-from sextant._compose.errors import RefusalError, failed_start
-from sextant._compose.flags import wants_terminal
+from sextant._compose.errors import NotRunningError, RefusalError, failed_start
+from sextant._compose.requests import Process
 from sextant._compose.workloads.runtime import NoContainerError
 from sextant._compose.workloads.session import Container, Session
 from sextant._compose.workloads.written_sources import copying_back
+from sextant.api._projects import State
 from sextant.apimachinery import meta
 from sextant.client._remotecommand import PROTOCOLS
 from sextant.client._stdio.channels import ExecError, Stdio, converse
@@ -16,20 +14,17 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import WebSocket
 
 
-async def execute(session: Session, flags: SimpleNamespace) -> int:
-    has_terminal = wants_terminal(flags)
-    await session.open([flags.service])
-    container = (await session.running(flags.service, flags.index))[0]
-    return await execute_in(session, container, flags, has_terminal=has_terminal)
-
-
-async def execute_in(session: Session, container: Container, flags: SimpleNamespace, *, has_terminal: bool) -> int:
-    env = [f"{name}={value}" for name, value in assignments(session, flags.env).items()]
-    given = {"user": flags.user, "cwd": flags.workdir, "env": env, "detach": flags.detach}
+async def execute(session: Session, container: Container, process: Process) -> int:
+    if container.replica.state is not State.RUNNING:
+        raise NotRunningError(container.service, 0, has_containers=True)
+    env = [f"{name}={value}" for name, value in process.env.items()]
+    given = {"user": process.user, "cwd": process.workdir, "env": env, "detach": process.is_detached}
     overrides = {key: value for key, value in given.items() if value}
-    is_attached = not flags.detach
-    streams = stream_fields(has_stdin=flags.interactive and is_attached, has_terminal=has_terminal and is_attached)
-    return await run_in(session, container, {"cmd": flags.command, **streams}, overrides)
+    is_attached = not process.is_detached
+    streams = stream_fields(
+        has_stdin=process.has_stdin and is_attached, has_terminal=process.has_terminal and is_attached
+    )
+    return await run_in(session, container, {"cmd": process.command, **streams}, overrides)
 
 
 def stream_fields(*, has_stdin: bool, has_terminal: bool) -> dict[str, bool]:

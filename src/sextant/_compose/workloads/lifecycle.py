@@ -1,72 +1,197 @@
-"""``start``, ``stop``, ``restart`` and ``kill``, which act on the containers that exist."""
+"""Starts, stops and removes the workload of a service.
+
+A Deployment cannot be applied without starting its pods. So ``create`` leaves a ``PendingStart``, and ``start`` applies
+the workload when its turn has come. The state of the services is polled, and the threads that wait share each answer.
+"""
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterator, Sequence
+import math
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
+from sextant._compose.backend import Service, Status
 from sextant._compose.errors import RefusalError
 from sextant._compose.output import show
+from sextant._compose.workloads import states
+from sextant._compose.workloads.blocking import BlockingSession
+from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
 from sextant._compose.workloads.runtime import NoContainerError
-from sextant._compose.workloads.session import Session, containers_of
-from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION, ProjectService, State
-from sextant.api.docker_annotations import KEEP_FILES, STOPPED, listed_names, signal_name
+from sextant._compose.workloads.session import Container, Session, containers_of
+from sextant.api._projects import ProjectService, State, wanted_replicas
+from sextant.api._workloads.rollout import find_problem
+from sextant.api.docker_annotations import KEEP_FILES, STOPPED, listed_names
 from sextant.apimachinery import meta
-from sextant.client._projects import stop_service
-from sextant.foundation.clock import timeout
+from sextant.client._projects import CREATION_SECONDS, start_service, stop_service
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant._project.copy_back.application_data import ApplicationData
 
-
-async def start(session: Session, flags: SimpleNamespace) -> None:
-    await session.open(flags.services, wakes=True)
-    names = session.definition.with_dependencies(flags.services) if session.definition else flags.services
-    services = await session.services(names)
-    required = flags.services or (session.definition.services if session.definition and not services else ())
-    if absent := [name for name in required if all(service.name != name for service in services)]:
-        raise RefusalError(f'service "{absent[0]}" has no container to start')
-    if not services:
-        raise RefusalError(f'no container found for project "{session.name}": not found')
-    _require_mounts(session, services)
-    await _start_existing(session, [service.workload for service in services], flags.wait_timeout)
-    if flags.wait:
-        await wait_until_healthy(session, names, flags.wait_timeout)
+_POLL_SECONDS = 0.1
+_STUCK_SECONDS = 30.0
+"""After how long a service that has not started is reported, with the reason."""
+_POD_SECONDS = 5.0
+"""How long an interrupted start waits for its pods to exist, so that a stop can find them."""
 
 
-async def stop(session: Session, flags: SimpleNamespace) -> None:
-    await session.open(flags.services)
-    services = await session.services(flags.services)
-    await save_unkept_files(session, services)
-    await stop_in_order(session, services, flags.timeout)
+class WorkloadLifecycle:
+    """The ``Lifecycle`` of workloads."""
+
+    def __init__(self, cluster: BlockingSession) -> None:
+        self.project = cluster.session
+        self.call = cluster.call
+        self._cluster = cluster
+        self._pending: PendingStart | None = None
+        self._deployment: SuspendedDeployment | None = None
+        self._settled: set[str] = set()
+        """The services that ``create`` has started itself, or has found running."""
+        self._one_off_objects: list[JSONObject] = []
+        """The workload of the one-off that ``create`` has prepared for, and then its Services."""
+        self._has_saved_files = False
+        self._listed: list[ProjectService] = []
+        self._listed_at = -math.inf
+        self._changed_at = -math.inf
+        self._listing = asyncio.Lock()
+        self._saving = asyncio.Lock()
+
+    def services(self) -> list[Service[Container]]:
+        return self._as_services(self.call(self.workloads()))
+
+    @contextlib.contextmanager
+    def starting(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self._resume_deployment(error)
+            raise
+        self._resume_deployment(None)
+
+    def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
+        if service.name not in self._settled:
+            yield from self.call(self._start(service.name, raise_if_cancelled))
+
+    def stop(self, service: Service[Container], grace_seconds: int | None) -> None:
+        self.call(self._stop(service, grace_seconds))
+
+    def remove(self, service: Service[Container], *, with_volumes: bool) -> None:
+        del with_volumes  # they are claims, which `removing` deletes once the pods are gone
+        self.call(self._remove(service))
+
+    def statuses(self, service: Service[Container]) -> list[Status]:
+        return states.statuses_of(self.call(self._require(service.name)))
+
+    def subscribe(self) -> Iterator[None]:
+        while True:
+            time.sleep(_POLL_SECONDS)
+            yield
+
+    async def workloads(self, names: Collection[str] | None = None) -> list[ProjectService]:
+        """Return all services, or those with some names. The answer is recent, and later than our last change."""
+        clock = self.project.clock
+        earliest = max(self._changed_at, clock.monotonic() - _POLL_SECONDS)
+        async with self._listing:
+            if self._listed_at <= earliest:
+                began = clock.monotonic()
+                self._listed, self._listed_at = await self.project.all_services(), began
+        return [service for service in self._listed if names is None or service.name in names]
+
+    def _note_change(self) -> None:
+        self._changed_at = self.project.clock.monotonic()
+
+    def _as_services(self, workloads: Sequence[ProjectService]) -> list[Service[Container]]:
+        names = {meta.name(one.workload): one.name for one in workloads}
+        services = []
+        for name in dict.fromkeys(names.values()):
+            namesakes = [one for one in workloads if one.name == name]
+            newest = _newest(namesakes).workload
+            needs = states.dependencies_of(newest, names)
+            is_job = newest["kind"] == "Job"
+            services.append(Service(name, containers_of(namesakes), needs, is_job=is_job, is_indivisible=True))
+        return services
+
+    def _resume_deployment(self, error: Exception | None) -> None:
+        if deployment := self._deployment:
+            try:
+                self._one_off_objects = deployment.resume(error)
+            finally:
+                self._pending = self._deployment = None
+                self._note_change()
+
+    async def _require(self, name: str) -> ProjectService:
+        if found := await self.workloads([name]):
+            return _newest(found)
+        raise RefusalError(f'service "{name}" has no container to start')
+
+    async def _start(self, name: str, raise_if_cancelled: Callable[[], None]) -> list[Container]:
+        earlier = [one.replica for one in containers_of(await self.workloads([name]))]
+        running = {meta.uid(one.pod) for one in earlier if one.state is State.RUNNING}
+        # Only these are started again: a new pod that has exited by now has had its run.
+        idle = {meta.uid(one.pod) for one in earlier} - running
+        if self._pending:
+            await self._pending.apply(name)
+            self._note_change()
+        service = await self._require(name)
+        if service.is_scaled_down or any(meta.uid(one.pod) in idle for one in service.current_replicas):
+            await start_service(self.project.client, service)
+            self._note_change()
+        service = await self._wait_for_start(name, raise_if_cancelled)
+        current = [one for one in containers_of([service]) if one.replica in service.current_replicas]
+        untouched = [one for one in current if meta.uid(one.replica.pod) in running]
+        if self._pending:
+            self.project.output.report(untouched, "Running")
+        return [one for one in current if one not in untouched]
+
+    async def _wait_for_start(self, name: str, raise_if_cancelled: Callable[[], None]) -> ProjectService:
+        clock = self.project.clock
+        began, has_warned = clock.monotonic(), False
+        while True:
+            service = await self._require(name)
+            waited = clock.monotonic() - began
+            grace = service.workload["spec"]["template"]["spec"].get("terminationGracePeriodSeconds", 0)
+            if states.has_started(service):
+                if not states.is_shrinking(service) or waited > grace + _STUCK_SECONDS:
+                    return service
+            elif waited > _STUCK_SECONDS:
+                reason = find_problem(service.workload, [one.pod for one in service.current_replicas]).text
+                if waited > grace + CREATION_SECONDS:
+                    raise RefusalError(f"{name} has not started in time: {reason}")
+                if not has_warned:
+                    self.project.output.warn(f"waiting for {name}: {reason}")
+                    has_warned = True
+            if len(service.current_replicas) >= wanted_replicas(service.workload) or waited > _POD_SECONDS:
+                raise_if_cancelled()
+            await clock.sleep(_POLL_SECONDS)
+
+    async def _stop(self, service: Service[Container], grace_seconds: int | None) -> None:
+        session = self.project
+        if service.is_one_off:  # it runs only once, so it is stopped only to be removed
+            await session.end_one_off(service.containers[0], grace_seconds)
+            return
+        workloads = await self.workloads([service.name])
+        if not self._has_saved_files:
+            async with self._saving:
+                await save_unkept_files(session, workloads)
+        for workload in workloads:
+            await stop_service(session.client, workload, grace_seconds)
+        self._note_change()
+
+    async def _remove(self, service: Service[Container]) -> None:
+        from sextant._compose.workloads.removal import Remover
+
+        if service.is_one_off:
+            await self.project.delete_pod(service.containers[0].replica.pod)
+            return
+        for workload in await self.workloads([service.name]):
+            await Remover(self.project.client, *self.project.place).delete_workload(workload, None)
+        self._note_change()
 
 
-async def restart(session: Session, flags: SimpleNamespace) -> None:
-    await session.open(flags.services, wakes=True)
-    names, definition = list(flags.services), session.definition
-    if definition and not flags.no_deps:
-        for name in names:
-            others = [other for other in definition.services if other not in names]
-            names += [other for other in others if definition.dependencies(other).get(name, {}).get("restart")]
-    services = await session.services(names)
-    _require_mounts(session, services)
-    await save_unkept_files(session, services)
-    for service in services:
-        session.report(service, "Restarting")
-    for wave in _dependents_first(services):
-        await asyncio.gather(*(stop_service(session.client, service, flags.timeout) for service in wave))
-    if services:
-        await _start_existing(session, [_for_restart(service.workload) for service in services])
-
-
-def _require_mounts(session: Session, services: Sequence[ProjectService]) -> None:
-    from sextant._project.workloads.required_mounts import require_mounts_of_existing
-
-    if definition := session.definition:
-        require_mounts_of_existing(definition.model, definition.boundary, services)
+def _newest(namesakes: Sequence[ProjectService]) -> ProjectService:
+    """A Job and a Deployment share a name until the one that the project no longer has is pruned."""
+    return max(reversed(namesakes), key=lambda service: meta.creation_timestamp(service.workload) or "")
 
 
 async def save_unkept_files(session: Session, services: Sequence[ProjectService]) -> None:
@@ -80,41 +205,9 @@ async def save_unkept_files(session: Session, services: Sequence[ProjectService]
 
 def application_data(session: Session) -> "ApplicationData":
     from sextant._project.copy_back.application_data import ApplicationData
-    from sextant._project.trust.asking import take_trust
 
     tell = partial(show, err=True)
-    return ApplicationData(session.client, *session.place, session.layout.build_cache, tell, take_trust({}).confirm)
-
-
-def _for_restart(workload: JSONObject) -> JSONObject:
-    """Return a workload that only its dependencies with ``restart: true`` can keep from starting again."""
-    from sextant._project.manifests.ordering import dependencies_of
-
-    required = {*listed_names(workload, RESTARTS_WITH_ANNOTATION)} - {*listed_names(workload, OPTIONAL_ANNOTATION)}
-    optional = ",".join(name for name in dependencies_of(workload) if name not in required)
-    annotations = {**meta.annotations(workload), OPTIONAL_ANNOTATION: optional}
-    return workload | {"metadata": workload["metadata"] | {"annotations": annotations}}
-
-
-async def kill(session: Session, flags: SimpleNamespace) -> None:
-    if not (signal := signal_name(flags.signal)):
-        raise RefusalError(f"invalid signal: {flags.signal}")
-    await session.open(flags.services)
-
-    def is_chosen(name: str) -> bool:
-        return session.is_chosen(name, flags.services) or (flags.remove_orphans and not flags.services)
-
-    services = [service for service in await session.all_services() if is_chosen(service.name)]
-    containers = [*containers_of(services), *(one for one in await session.one_offs() if is_chosen(one.service))]
-    running = [container for container in containers if container.replica.state is State.RUNNING]
-    if signal == "SIGKILL":  # as in Docker, no restart policy undoes that
-        await kill_services(session, services)
-    for container in running:
-        if container.is_one_off or signal != "SIGKILL":
-            await session.runtime.signal(container.id, signal)
-        session.output.event("Container", container.name, "Killed")
-    if not running:
-        show("No container to kill", err=True)
+    return ApplicationData(session.client, *session.place, session.layout.build_cache, tell, session.trust.confirm)
 
 
 async def kill_services(session: Session, services: Sequence[ProjectService]) -> None:
@@ -124,43 +217,3 @@ async def kill_services(session: Session, services: Sequence[ProjectService]) ->
             with contextlib.suppress(NoContainerError):
                 await session.runtime.signal(container.id, "SIGKILL")
     await asyncio.gather(*(stop_service(session.client, service, 0) for service in services))
-
-
-async def _start_existing(session: Session, workloads: Sequence[JSONObject], wait_seconds: int | None = None) -> None:
-    from sextant._project.workloads.starting import start_in_order
-
-    await start_in_order(session.client, *session.place, workloads, None, session.report, wait_seconds=wait_seconds)
-
-
-async def stop_in_order(session: Session, services: Sequence[ProjectService], grace_seconds: int | None) -> None:
-    async def stop_one(service: ProjectService) -> None:
-        session.report(service, "Stopping")
-        await stop_service(session.client, service, grace_seconds)
-        session.report(service, "Stopped")
-
-    for wave in _dependents_first(services):
-        await asyncio.gather(*map(stop_one, wave))
-
-
-def _dependents_first(services: Sequence[ProjectService]) -> Iterator[list[ProjectService]]:
-    """Yield groups of services on which none of a later group depends."""
-    from sextant._project.manifests.ordering import dependencies_of
-
-    left = list(services)
-    while left:
-        needed = {name for service in left for name in dependencies_of(service.workload)}
-        wave = [service for service in left if meta.name(service.workload) not in needed] or left
-        yield wave
-        left = [service for service in left if service not in wave]
-
-
-async def wait_until_healthy(session: Session, names: Collection[str], seconds: int | None) -> None:
-    from sextant._project.workloads.starting import COMPLETED, RUNNING_OR_HEALTHY, wait_for
-
-    workloads = [service.workload for service in await session.services(names)]
-    conditions = {meta.name(obj): COMPLETED if obj["kind"] == "Job" else RUNNING_OR_HEALTHY for obj in workloads}
-    try:
-        async with timeout(session.client.clock, seconds or None):
-            await wait_for(session.client, *session.place, conditions, session.report)
-    except TimeoutError as error:
-        raise RefusalError(f"application not healthy after {seconds}s") from error

@@ -1,17 +1,15 @@
-"""``logs``, and the output that an attached ``up`` prints."""
+"""Prints the logs of pods, and follows them through restarts and replacements."""
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator
 from contextlib import aclosing
 from datetime import datetime
 from http import HTTPStatus
-from types import SimpleNamespace
 
-from sextant._compose.engine.client import STDERR, STDOUT
-from sextant._compose.engine.printer import Printer as LinePrinter
-from sextant._compose.errors import RefusalError
-from sextant._compose.flags import parse_time
+from sextant._compose.backend import Exit, History
+from sextant._compose.printer import STDERR, STDOUT, Printer
+from sextant._compose.workloads.blocking import BlockingSession, Feed
 from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant.api._docker_restarts import is_stopped
 from sextant.api._projects import State
@@ -19,43 +17,14 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.pod_logs import copy_log
 
-_RESTART_SECONDS = 3.0
+_POLL_SECONDS = 0.1
+_COMEBACK_SECONDS = 3.0
+"""The least time to wait for a stopped container's successor, as a pod takes longer to start than a container."""
 
 
-async def logs(session: Session, flags: SimpleNamespace) -> None:
-    tail = history_query(flags)
-    printer = Printer(session, flags, *period_of(flags))
-    await session.open(flags.services)
-
-    def is_shown(container: Container) -> bool:
-        entry = session.definition.services.get(container.service, {}) if session.definition else {}
-        if not container.replica.has_pod or (entry.get("attach") is False and not flags.services):
-            return False
-        return session.is_chosen(container.service, flags.services) and flags.index in (0, container.number)
-
-    containers = list(filter(is_shown, containers_of(await session.all_services())))
-    if flags.index and not containers:
-        raise RefusalError(f'service "{flags.services[0]}" is not running container #{flags.index}')
-    printer.register(containers)
-    for container in containers:
-        if not flags.follow or container.replica.state is not State.RUNNING:
-            await printer.copy(container, **tail)
-    if flags.follow and containers:
-        follower = Follower(session, printer, is_shown, containers, tail)
-        async with asyncio.TaskGroup() as group, aclosing(session.changes()) as changes:
-            async for _ in changes:
-                if not await follower.update(group) and not await follower.comes_back(group):
-                    break
-            await follower.finish(group)
-
-
-def history_query(flags: SimpleNamespace) -> dict[str, str]:
-    """Return the query for the lines of all of a container's runs, or for the ``--tail`` of those."""
-    return {"allRuns": "true"} | ({"tailLines": flags.tail} if flags.tail.isdecimal() else {})
-
-
-def period_of(flags: SimpleNamespace) -> tuple[float, float | None]:
-    return parse_time(flags.since or "0"), parse_time(flags.until) if flags.until else None
+def history_query(history: History) -> dict[str, str]:
+    """Return the query for the lines of all of a container's runs, or for the tail of those."""
+    return {"allRuns": "true"} | ({} if history.tail is None else {"tailLines": str(history.tail)})
 
 
 def separate_streams() -> tuple[str, ...]:
@@ -63,109 +32,155 @@ def separate_streams() -> tuple[str, ...]:
     return ("All",) if os.path.sameopenfile(1, 2) else ("Stdout", "Stderr")
 
 
-class Printer:
-    """Prints the logs of pods under the names of Compose's containers."""
+async def print_log(session: Session, container: Container, printer: Printer, history: History, **query: str) -> None:
+    """Print a container's log. One that has not started, or is gone, has none."""
+    if not container.replica.has_pod:
+        return
+    pod = container.replica.pod
+    stream = STDERR if query.get("stream") == "Stderr" else STDOUT
+    is_filtered = history.since is not None or history.until is not None
+    query |= {
+        "container": container.replica.container,
+        "timestamps": str(is_filtered or history.has_timestamps).lower(),
+    }
 
-    def __init__(self, session: Session, flags: SimpleNamespace, since: float = 0, until: float | None = None) -> None:
-        self._session, self._flags, self._since, self._until = session, flags, since, until
-        self._lines = LinePrinter(session.output, flags)
+    def write(lines: list[bytes]) -> None:
+        printer.lines(container.short_name, _in_period(lines, history) if is_filtered else lines, stream)
 
-    def label(self, container: Container) -> str:
-        short = f"{container.service}-{container.number}"
-        return short if container.name == f"{self._session.name}-{short}" else container.name
-
-    def register(self, containers: Sequence[Container]) -> None:
-        self._lines.register(map(self.label, containers))
-
-    def exited(self, container: Container, code: int, *, is_restarting: bool) -> None:
-        self._lines.exited(self.label(container), code, is_restarting=is_restarting)
-
-    async def copy(self, container: Container, **query: str) -> None:
-        """Print a container's log. One that has not started, or is gone, has none."""
-        pod, label = container.replica.pod, self.label(container)
-        stream = STDERR if query.get("stream") == "Stderr" else STDOUT
-        is_filtered = bool(self._since) or self._until is not None
-        query |= {
-            "container": container.replica.container,
-            "timestamps": str(is_filtered or self._flags.timestamps).lower(),
-        }
-
-        def write(lines: list[bytes]) -> None:
-            self._lines.lines(label, self._in_period(lines) if is_filtered else lines, stream)
-
-        with suppress_status(HTTPStatus.BAD_REQUEST), suppress_status(HTTPStatus.NOT_FOUND):
-            if rest := await copy_log(
-                self._session.client, meta.namespace(pod), meta.name(pod), [*query.items()], write
-            ):
-                write([rest])
-
-    def _in_period(self, lines: list[bytes]) -> list[bytes]:
-        kept = []
-        for line in lines:
-            stamp, _, text = line.partition(b" ")
-            time = datetime.fromisoformat(stamp.decode()).timestamp()
-            if time >= self._since and (self._until is None or time <= self._until):
-                kept.append(line if self._flags.timestamps else text)
-        return kept
+    with suppress_status(HTTPStatus.BAD_REQUEST), suppress_status(HTTPStatus.NOT_FOUND):
+        if rest := await copy_log(session.client, meta.namespace(pod), meta.name(pod), [*query.items()], write):
+            write([rest])
 
 
-class Follower:
-    """Follows each run of the containers that are shown, and prints its exit code after its last line.
+def _in_period(lines: list[bytes], history: History) -> list[bytes]:
+    kept = []
+    for line in lines:
+        stamp, _, text = line.partition(b" ")
+        time = datetime.fromisoformat(stamp.decode()).timestamp()
+        if time >= (history.since or 0) and (history.until is None or time <= history.until):
+            kept.append(line if history.has_timestamps else text)
+    return kept
 
-    Of the runs that were there ``before``, those that have ended are passed over, and the others begin at ``tail``.
-    Without a ``tail`` it is attached: it begins at their end, and keeps their standard error apart.
+
+class PodFollower:
+    """The ``Follower`` of pods. A run of a container is known by the runtime's id, and has a task that copies its log.
+
+    With a ``history``, the runs that were there at first begin at that. Without, it is attached: it passes over those
+    that had ended, begins the others at their end, and keeps standard error apart.
+
+    While ``is_starting``, more runs are to come. The services that are ``replaced`` meanwhile have their present
+    containers stopped by the command itself, which is no exit that counts.
     """
 
     def __init__(
         self,
-        session: Session,
+        cluster: BlockingSession,
         printer: Printer,
+        is_watched: Callable[[Container], bool],
         is_shown: Callable[[Container], bool],
-        before: Sequence[Container],
-        tail: dict[str, str] | None = None,
+        history: History | None,
+        *,
+        is_starting: Callable[[], bool],
+        replaced: Collection[str],
     ) -> None:
-        self._session, self.printer, self._is_shown = session, printer, is_shown
-        self._tails = {one.id: {"tailLines": "0"} if tail is None else tail for one in before}
-        self._ended = {"", *(one.id for one in before if one.replica.state is not State.RUNNING)}
+        self._session, self._printer, self._history = cluster.session, printer, history
+        self._is_watched, self._is_shown, self._is_starting = is_watched, is_shown, is_starting
+        self._feed = Feed[Exit[Container]](cluster)
+        self._before = cluster.call(self._containers())
+        self._first_runs = {one.id for one in self._before}
+        self._ended = {"", *(one.id for one in self._before if one.replica.state is not State.RUNNING)}
+        self._leaving = {one.id for one in self._before if one.service in replaced}
         self._copies: dict[str, list[asyncio.Task[None]]] = {}
-        self._endings: list[asyncio.Task[None]] = []
+        self._last_ending: asyncio.Task[None] | None = None
         self._was_stopped = False
-        self._streams = separate_streams() if tail is None else ("All",)
+        self._streams = ("All",) if history else separate_streams()
 
-    async def update(self, group: asyncio.TaskGroup) -> bool:
+    def exits(self, comeback_seconds: float = 0, *, is_endless: bool = False) -> Iterator[Exit[Container]]:
+        seconds = max(comeback_seconds, _COMEBACK_SECONDS) if comeback_seconds else 0
+        return self._feed.of(lambda publish: self._follow(publish, seconds, is_endless=is_endless))
+
+    def close(self) -> None:
+        self._feed.close()
+
+    async def _follow(
+        self, publish: Callable[[Exit[Container]], None], comeback_seconds: float, *, is_endless: bool
+    ) -> None:
+        self._publish = publish
+        session = self._session
+        self._printer.register(one.short_name for one in self._before if self._is_shown(one))
+        for container in self._before:
+            if self._history and container.replica.state is not State.RUNNING:
+                await print_log(session, container, self._printer, self._history, **history_query(self._history))
+        while not session.record:  # the first deployment makes it
+            await session.clock.sleep(_POLL_SECONDS)
+        async with asyncio.TaskGroup() as group, aclosing(session.changes()) as changes:
+            async for _ in changes:
+                if not (await self._update(group) or is_endless or await self._comes_back(group, comeback_seconds)):
+                    break
+            if self._last_ending:
+                await self._last_ending
+            for copies in self._copies.values():
+                for copy in copies:
+                    copy.cancel()
+
+    async def _containers(self) -> list[Container]:
+        containers = containers_of(await self._session.all_services())
+        return [one for one in containers if one.replica.has_pod and self._is_watched(one)]
+
+    async def _update(self, group: asyncio.TaskGroup) -> bool:
         """Look for runs that have begun or ended. Return whether any container has not ended for good."""
-        containers = list(filter(self._is_shown, containers_of(await self._session.all_services())))
-        self.printer.register(containers)
+        containers = await self._containers()
+        self._printer.register(one.short_name for one in containers if self._is_shown(one))
         for container in containers:
             if container.id not in self._ended and container.id not in self._copies:
-                query = {"follow": "true", **self._tails.get(container.id, {})}
-                copies = (self.printer.copy(container, stream=stream, **query) for stream in self._streams)
-                self._copies[container.id] = list(map(group.create_task, copies))
-            for key in ("lastState", "state"):
-                end = (container.status.get(key) or {}).get("terminated") or {}
-                run = end.get("containerID", "").rpartition("/")[2]
+                self._copies[container.id] = self._begin_copies(group, container)
+            for run, code in container.exit_codes.items():
                 if run in self._copies:
                     self._ended.add(run)
                     self._was_stopped = is_stopped(container.replica.pod) or container.replica.state is State.REMOVING
-                    ending = self._conclude(container, end["exitCode"], self._copies.pop(run))
-                    self._endings.append(group.create_task(ending))
+                    counts = not (self._was_stopped and run in self._leaving)
+                    ending = self._conclude(container, code, self._copies.pop(run), self._last_ending, counts=counts)
+                    self._last_ending = group.create_task(ending)
         return any(container.replica.state is not State.EXITED for container in containers)
 
-    async def _conclude(self, container: Container, code: int, copies: list[asyncio.Task[None]]) -> None:
-        await asyncio.wait(copies)
-        self.printer.exited(container, code, is_restarting=container.replica.state in (State.RESTARTING, State.RUNNING))
+    def _begin_copies(self, group: asyncio.TaskGroup, container: Container) -> list[asyncio.Task[None]]:
+        if not self._is_shown(container):
+            return []
+        query = {"follow": "true"}
+        if container.id in self._first_runs:
+            query |= history_query(self._history) if self._history else {"tailLines": "0"}
+        history = self._history or History()
+        copies = (
+            print_log(self._session, container, self._printer, history, stream=one, **query) for one in self._streams
+        )
+        return list(map(group.create_task, copies))
 
-    async def comes_back(self, group: asyncio.TaskGroup) -> bool:
-        """Whether the container that has ended last was stopped only to be restarted or replaced."""
-        await self.update(group)
-        if not self._was_stopped:
+    async def _conclude(
+        self,
+        container: Container,
+        code: int,
+        copies: list[asyncio.Task[None]],
+        earlier_ending: asyncio.Task[None] | None,
+        *,
+        counts: bool,
+    ) -> None:
+        """Tell of a run's end after its last line, and after the ends that were seen before it."""
+        await asyncio.gather(*copies, *filter(None, [earlier_ending]))
+        is_restarting = container.is_active
+        if self._is_shown(container):
+            self._printer.exited(container.short_name, code, is_restarting=is_restarting)
+        if counts:
+            self._publish(Exit(container, code, is_restarting))
+
+    async def _comes_back(self, group: asyncio.TaskGroup, seconds: float) -> bool:
+        """Whether a container runs after all: the command is still starting it, or another is restarting it."""
+        while self._is_starting():
+            await self._session.clock.sleep(_POLL_SECONDS)
+            if await self._update(group):
+                return True
+        if await self._update(group):
+            return True
+        if not (self._was_stopped and seconds):
             return False
-        await self._session.client.clock.sleep(_RESTART_SECONDS)
-        return await self.update(group)
-
-    async def finish(self, group: asyncio.TaskGroup) -> None:
-        """Print the rest of the runs that have ended, and let go of the others."""
-        await self.update(group)
-        await asyncio.gather(*self._endings)
-        for copy in (copy for copies in self._copies.values() for copy in copies):
-            copy.cancel()
+        await self._session.clock.sleep(seconds)
+        return await self._update(group)

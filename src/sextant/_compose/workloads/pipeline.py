@@ -1,14 +1,18 @@
-"""``compose up``: ``dev``'s pipeline without its verdict. Nothing is probed, rolled back, instrumented or pruned."""
+"""The pipeline of ``compose up``. Unlike in that of ``dev``, nothing is probed, rolled back, instrumented or pruned."""
 
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
 
-from sextant._compose.builder import Building, Event, ServiceBuilder
+from sextant._compose.builder import Building, ServiceBuilder
+from sextant._compose.creation import Creation
 from sextant._compose.definition import CONFIG_HASH
 from sextant._compose.labels import served_workload
 from sextant._compose.options import ServiceOptions
+from sextant._compose.output import Output
 from sextant._compose.workloads.anonymous import mark_disposable
 from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
+from sextant._compose.workloads.pending import PendingStart, Start
 from sextant._compose.workloads.removal import Remover, anonymous_claims
 from sextant._project.builds.release import Release, read_project
 from sextant._project.deploying.applying import revision_of
@@ -19,9 +23,14 @@ from sextant._project.manifests import workloads
 from sextant._project.pipeline.base import HandOver, ProjectPipeline
 from sextant._project.pipeline.external_claims import require_external
 from sextant._project.sources.project import BuildKind
-from sextant._project.workloads.starting import Apply, start_in_order
 from sextant._project.workloads.volumes import claims_of
-from sextant.api._projects import HOLDING_FIELDS, RESTARTS_WITH_ANNOTATION, SERVICE_ANNOTATION, ProjectService
+from sextant.api._projects import (
+    HOLDING_FIELDS,
+    RESTARTS_WITH_ANNOTATION,
+    SERVICE_ANNOTATION,
+    ProjectService,
+    services_of,
+)
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import listed_names
 from sextant.apimachinery import meta
@@ -30,31 +39,20 @@ from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 
+Apply = Callable[[list[JSONObject]], Awaitable[None]]
 _IMAGE_ID = "sextant.dev/image-id"
 """On a pod template, so that a newer image of the same name replaces its pods."""
 
 
-@dataclass(frozen=True, slots=True)
-class Convergence:
-    """How the services that exist are brought up to date. By default, those that have changed are replaced."""
-
-    building: Building = Building.MISSING
-    recreated: Collection[str] = ()
-    keeps_existing: bool = False
-    renews_anonymous_volumes: bool = False
-    grace_seconds: int | None = None
-    withheld: str = ""
-    """The service of a one-off. It gets its image and volumes, and is not started."""
-    only_creates: bool = False
-    wait_seconds: int | None = None
-    """How long a service may wait for its dependencies."""
-
-
 class ServicePipeline(ProjectPipeline):
-    """Builds and starts some services of a Compose project, and leaves the others as they are."""
+    """Builds and starts some services of a Compose project, and leaves the others as they are.
+
+    ``start`` gets the workloads once all else is in place, and applies them in order.
+    """
 
     def __init__(
         self,
@@ -62,14 +60,16 @@ class ServicePipeline(ProjectPipeline):
         target: Target,
         client: RestClient,
         cache: BuildCache,
-        how: Convergence,
-        event: Event,
+        creation: Creation,
+        output: Output,
         *,
+        start: Start | None = None,
         hand_over: HandOver | None = None,
     ) -> None:
         super().__init__(options, target, client, cache, hand_over=hand_over)
-        self._builder = ServiceBuilder(options, target, cache, how.building, event, self.updates)
-        self._define, self._how, self._event = options.define, how, event
+        building = Building.ALWAYS if creation.build else Building.NEVER if creation.no_build else Building.MISSING
+        self._builder = ServiceBuilder(options, target, cache, building, output.event, self.updates)
+        self._define, self._creation, self._output, self._start = options.define, creation, output, start
         self._remover = Remover(client, options.name, target.namespace)
         self._revisions: dict[str, str] = {}
         self.withheld: list[JSONObject] = []
@@ -96,7 +96,9 @@ class ServicePipeline(ProjectPipeline):
         self._mark(release, objects)
         await mark_disposable(self.client, objects)
         await self._converge(release, self._withhold(objects))
-        self._how = replace(self._how, recreated=())
+        self._creation = replace(
+            self._creation, force_recreate=False, always_recreate_deps=False, renew_anon_volumes=False
+        )
         return release
 
     async def _clean_up(self, release: Release | None) -> list[str]:
@@ -126,7 +128,7 @@ class ServicePipeline(ProjectPipeline):
 
     def _withhold(self, objects: list[JSONObject]) -> list[JSONObject]:
         """Move the objects of the one-off's service to ``withheld``, and return the rest."""
-        own = [obj for obj in objects if pod_template(obj) and _key(obj) == self._how.withheld]
+        own = [obj for obj in objects if pod_template(obj) and _key(obj) == self._creation.one_off]
         names = set(map(meta.name, own))
         self.withheld = [*own, *(obj for obj in objects if obj["kind"] == "Service" and served_workload(obj) in names)]
         return [obj for obj in objects if obj not in self.withheld]
@@ -136,7 +138,7 @@ class ServicePipeline(ProjectPipeline):
         live = {meta.name(one.workload): one for one in await list_services(self.client, project, namespace)}
         keep_earlier_stop_times(objects, live.values(), release.project.contents.compose.builds_with_default_stop_time)
         revisions = {meta.name(obj): revision_of(obj) for obj in objects if pod_template(obj)}
-        kept = set(live) if self._how.keeps_existing else set()
+        kept = set(live) if self._creation.no_recreate else set()
         # While files are watched, an edit of one service does not start another that has ended.
         settled = {name for name in live if name in revisions and self._revisions.get(name) == revisions[name]}
         named = {meta.name(obj): obj for obj in objects if pod_template(obj)}
@@ -147,7 +149,7 @@ class ServicePipeline(ProjectPipeline):
             await self.data.hand_over(lambda writer: writer.name in ending)
         for name in sorted(named.keys() & live.keys()):
             if not replaced.isdisjoint(listed_names(named[name], RESTARTS_WITH_ANNOTATION)):
-                await stop_service(self.client, live[name], self._how.grace_seconds)
+                await stop_service(self.client, live[name], self._creation.timeout)
                 self._report(live[name], "Stopped")
                 settled.discard(name)
         addresses = [meta.name(obj) for obj in objects if obj["kind"] == "Service"]
@@ -162,16 +164,25 @@ class ServicePipeline(ProjectPipeline):
                     await self._renew_volumes(obj, objects, release)
             await self._deployer.apply(due, release.applied)
 
-        if self._how.only_creates:
+        if self._creation.no_start:
             await apply([obj for obj in objects if not pod_template(obj)])
             await self._create(named, apply, replaced)
             return
         await apply([obj for obj in objects if pod_template(obj) and meta.name(obj) in settled])
-        starting = [obj for obj in objects if not (pod_template(obj) and meta.name(obj) in settled)]
+        starting = {_key(obj): obj for name, obj in named.items() if name not in settled}
+        applying = asyncio.Lock()
+
+        async def apply_service(key: str) -> None:
+            async with applying:
+                await apply([starting[key]])
+
+        staying = {name: live[name] for name in live if name not in replaced}
+        services = [_as_it_will_be(key, obj, staying.get(meta.name(obj))) for key, obj in starting.items()]
+        assert self._start is not None, "only a build or --no-start does without it"
         try:
-            seconds = self._how.wait_seconds
-            await start_in_order(self.client, project, namespace, starting, apply, self._report, wait_seconds=seconds)
-        except DevError:
+            await apply([obj for obj in objects if not pod_template(obj)])
+            await self._start(PendingStart(services, ending, apply_service))
+        except SextantError:
             await self._create(named, apply)
             raise
         self._revisions = revisions
@@ -183,18 +194,18 @@ class ServicePipeline(ProjectPipeline):
             meta.name(one.workload) for one in await list_services(self.client, *place) if not one.is_only_created
         }
         new = {name: obj for name, obj in named.items() if name in replaced or name not in started}
-        await apply([obj | {"spec": obj["spec"] | {HOLDING_FIELDS[obj["kind"]]: True}} for obj in new.values()])
+        await apply(list(map(_held, new.values())))
         for service in await list_services(self.client, *place):
             if meta.name(service.workload) in new:
                 self._report(service, "Created")
 
     def _replaces(self, workload: JSONObject, live: ProjectService) -> bool:
-        return live.name in self._how.recreated or revision_of(live.workload) != revision_of(workload)
+        return self._creation.forces(live.name) or revision_of(live.workload) != revision_of(workload)
 
     async def _scale(self, live: ProjectService, replicas: int) -> None:
         """Change only the number of a service's containers. A one-off leaves even that as it is."""
         workload = live.workload
-        if self._how.withheld or workload["spec"].get("replicas", replicas) == replicas:
+        if self._creation.one_off or workload["spec"].get("replicas", replicas) == replicas:
             return
         if replicas > 1 and meta.annotations(workload).get(ANONYMOUS_VOLUMES):
             raise DevError(f"{live.name} cannot be scaled with --no-recreate: each replica needs its own volumes")
@@ -205,18 +216,18 @@ class ServicePipeline(ProjectPipeline):
         """End the containers that ``workload`` replaces. Return whether none is left."""
         if live is None:
             return True
-        is_removed = live.name in self._how.recreated or live.workload["kind"] != workload["kind"]
+        is_removed = self._creation.forces(live.name) or live.workload["kind"] != workload["kind"]
         if is_removed or self._replaces(workload, live):
-            is_removed |= self._how.only_creates
+            is_removed |= self._creation.no_start
             self._report(live, "Recreate")
             if is_removed:
-                await self._remover.remove_containers(live, self._how.grace_seconds)
-            elif self._how.grace_seconds is not None:
-                await stop_service(self.client, live, self._how.grace_seconds)
+                await self._remover.remove_containers(live, self._creation.timeout)
+            elif self._creation.timeout is not None:
+                await stop_service(self.client, live, self._creation.timeout)
         return is_removed
 
     async def _renew_volumes(self, workload: JSONObject, objects: list[JSONObject], release: Release) -> None:
-        if not (self._how.renews_anonymous_volumes and _key(workload) in self._how.recreated):
+        if not (self._creation.renew_anon_volumes and self._creation.forces(_key(workload))):
             return
         names = meta.annotations(workload)[ANONYMOUS_VOLUMES].split(",")
         for claim in (obj for obj in objects if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind and meta.name(obj) in names):
@@ -225,8 +236,17 @@ class ServicePipeline(ProjectPipeline):
             await self._deployer.apply([claim], release.applied)
 
     def _report(self, service: ProjectService, status: str) -> None:
-        for replica in service.current_replicas:
-            self._event("Container", replica.name, status)
+        self._output.report(service.current_replicas, status)
+
+
+def _held(workload: JSONObject) -> JSONObject:
+    """Return a workload that makes no pods until it is started."""
+    return workload | {"spec": workload["spec"] | {HOLDING_FIELDS[workload["kind"]]: True}}
+
+
+def _as_it_will_be(key: str, workload: JSONObject, staying: ProjectService | None) -> ProjectService:
+    """Describe a service with the containers that stay, or else with those that it is about to get."""
+    return replace(staying or services_of([_held(workload)], [])[0], name=key)
 
 
 def _key(workload: JSONObject) -> str:

@@ -1,8 +1,7 @@
-"""``pull``, and the pulls of ``up`` and ``run``. The node pulls with the user's logins, and does not keep them."""
+"""Pulls images. The node pulls with the user's logins, and does not keep them."""
 
 import asyncio
 from collections.abc import Iterable
-from types import SimpleNamespace
 
 from sextant._compose.definition import Definition
 from sextant._compose.errors import RefusalError
@@ -11,48 +10,6 @@ from sextant.cluster.images import NodeImageStore
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import user_access
-
-
-async def pull(session: Session, flags: SimpleNamespace) -> None:
-    session.output.is_quiet |= flags.quiet
-    await session.open(flags.services, creates=True)
-    if definition := session.definition:
-        named = flags.services or definition.services
-        keys = definition.with_dependencies(named) if flags.include_deps else list(named)
-        images = [definition.image(key) for key in keys if not await _is_skipped(session, definition, key, flags)]
-        builders = {definition.image(key): builder for key in keys if (builder := definition.builder_of(key))}
-    else:
-        from sextant._compose.workloads.reading import images_of_manifests
-
-        images, builders = await images_of_manifests(session, flags.services), {}
-        images = [name for name in images if flags.policy != "missing" or not await session.runtime.image_id(name)]
-    failures = await try_pulls(session, images)
-    if unbuilt := sorted(builders[image] for image in builders.keys() & failures.keys()):
-        command = f"sextant compose build {' '.join(unbuilt)}"
-        session.output.warn(f"Some service image(s) must be built from source by running:\n    {command}")
-    if failures and not flags.ignore_pull_failures:
-        raise RefusalError("\n".join(failures.values()))
-
-
-async def _is_skipped(session: Session, definition: Definition, key: str, flags: SimpleNamespace) -> bool:
-    service, image = definition.services[key], definition.image(key)
-    policy = flags.policy or service.get("pull_policy")
-    if "image" not in service:
-        reason = "No image to be pulled"
-    elif policy in ("never", "build"):
-        reason = f"pull_policy is {policy}"
-    elif flags.ignore_buildable and "build" in service:
-        reason = "Image can be built"
-    elif (
-        policy == "missing"
-        and not str(parse_reference(image)).endswith(":latest")
-        and await session.runtime.image_id(image)
-    ):
-        reason = "Image is already present locally"
-    else:
-        return False
-    session.output.event("Image", image, f"Skipped {reason}")
-    return True
 
 
 async def pull_needed(session: Session, definition: Definition, services: Iterable[str], policy: str) -> None:

@@ -13,7 +13,6 @@ from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project, read_project
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
-from sextant._project.trust.asking import take_trust
 from sextant.apimachinery import meta
 from sextant.cluster.settings import load_settings
 
@@ -25,7 +24,7 @@ def _common_options(session: Session) -> dict[str, Any]:
         "directory": Path(record.folder) if record and session.definition and not session.choice.name else directory,
         "name": record.name if record else session.new_name,
         "is_named": bool(record and session.given_name),
-        "trust": take_trust(dict(vars(session.settings))),
+        "trust": session.trust,
         "may_install": not session.settings.no_install,
         "may_sync": False,
     }

@@ -54,10 +54,17 @@ class Remover:
         await wait_until_gone(self._client, resource, obj)
 
     async def remove_containers(self, service: ProjectService, grace_seconds: int | None) -> None:
+        await self.delete_workload(service, grace_seconds)
+        await self.wait_until_collected(service)
+
+    async def delete_workload(self, service: ProjectService, grace_seconds: int | None) -> None:
+        """Stop a service and delete its workload. Its pods, in which nothing runs any more, follow a little later."""
         resource = WORKLOAD_TYPES[service.workload["kind"]]
         await stop_service(self._client, service, grace_seconds)
         await release_claims(self._client, resource, service.workload["metadata"])
         await self.delete(resource, service.workload)
+
+    async def wait_until_collected(self, service: ProjectService) -> None:
         pods = {meta.uid(replica.pod) for replica in service.replicas}
         patience = Patience(self._client.clock, _COLLECTION_SECONDS)
         while not pods.isdisjoint(map(meta.uid, await self.own(PODS))):  # deleted sooner, they would be replaced

@@ -1,19 +1,21 @@
-"""``down`` and ``rm``. A volume is removed only if that is asked for, the project has made it, and nothing uses it."""
+"""What comes before and after the removal of workloads: their files, ports, volumes and images."""
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 
 from sextant._compose import ports
+from sextant._compose.backend import AnonymousVolumes
 from sextant._compose.definition import Definition
-from sextant._compose.errors import NO_FILE, RefusalError
+from sextant._compose.errors import RefusalError
+from sextant._compose.moves import FormerService, forget_volumes, read_former_services, write_former_services
 from sextant._compose.output import show
+from sextant._compose.requests import TakeDown
 from sextant._compose.workloads.anonymous import leave_dangling
-from sextant._compose.workloads.lifecycle import application_data, save_unkept_files, stop_in_order
+from sextant._compose.workloads.lifecycle import application_data
 from sextant._compose.workloads.removal import Remover, anonymous_claims, named_claims
-from sextant._compose.workloads.session import Container, Session, confirm, containers_of
+from sextant._compose.workloads.session import Session
 from sextant._project.builds.options import DevOptions
 from sextant._project.copy_back import copy_scope
 from sextant._project.copy_back.fetched import FetchedFiles
@@ -21,18 +23,15 @@ from sextant._project.copy_back.salvaged import SalvagedFiles
 from sextant._project.deploying.applying import Deployer
 from sextant._project.errors import DevError
 from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external
-from sextant._project.trust.asking import take_trust
-from sextant._project.workloads.volumes import object_name
+from sextant._project.workloads.volumes import mounted_anonymously, object_name
 from sextant.api._projects import (
     EXTERNAL_ANNOTATION,
     PROJECT_LABEL,
     SERVICE_ANNOTATION,
     VOLUME_ANNOTATION,
     ProjectService,
-    State,
 )
 from sextant.apimachinery import meta
-from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SERVICES
 from sextant.client.rest import Selection
 from sextant.foundation.jsonio import JSONObject
@@ -43,49 +42,96 @@ FILES_LEFT = (
 )
 
 
-async def down(session: Session, flags: SimpleNamespace) -> None:
-    await session.open(flags.services, wakes=True)
-    if not session.definition and (flags.rmi or not (session.record or session.given_name)):
-        raise RefusalError("--rmi needs a Compose file" if flags.rmi else NO_FILE)
-    is_copied = True
-    if session.record:
-        is_copied = await take_down(session, flags)
-    elif not session.definition:
-        session.output.warn(f'No resource found to remove for project "{session.name}".')
-    if flags.rmi and session.definition and session.is_cluster_running():
-        await remove_images(session, session.definition, flags)
-    if not is_copied:
-        raise RefusalError(FILES_LEFT)
+class Removal:
+    """The removal of some services. Between ``begin`` and ``end``, the caller deletes their workloads."""
+
+    def __init__(self, session: Session, services: Sequence[ProjectService]) -> None:
+        self._session = session
+        self._services = services
+        self._data = application_data(session)
+        self.has_left_files = False
+        """Whether some of their files that the user wants are not known to be copied. A warning has said why."""
+
+    async def begin(self) -> None:
+        session, names = self._session, {service.name for service in self._services}
+        await _fetch_files(session, self._services)
+        await self._data.hand_over(lambda writer: writer.name in names)
+        await Deployer(session.client, *session.place).adopt_claims()
+
+    async def end(self) -> None:
+        remover = Remover(self._session.client, *self._session.place)
+        await asyncio.gather(*map(remover.wait_until_collected, self._services))
+        is_copied = await self._data.copy_ended(is_removal=True)
+        self.has_left_files = not is_copied and copy_scope() != "none"
+        generated = [one.workload for one in self._services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
+        await remover.remove_addresses(set(map(meta.name, generated)))
+
+    async def release(self, volumes: AnonymousVolumes) -> None:
+        session, anonymous = self._session, anonymous_in_use(self._services)
+        if volumes is AnonymousVolumes.DELETE:
+            await _remove_volumes(session, [service.name for service in self._services], anonymous, only=anonymous)
+        elif volumes is AnonymousVolumes.LEAVE_DANGLING:
+            await leave_dangling(session.client, *session.place, anonymous)
 
 
-async def take_down(session: Session, flags: SimpleNamespace) -> bool:
-    takes_orphans = flags.remove_orphans or session.is_set("COMPOSE_REMOVE_ORPHANS")
+class ProjectRemoval(Removal):
+    """That of ``down``, which also ends what belongs to the whole project if no service is left."""
 
-    def is_chosen(name: str) -> bool:
-        return session.is_chosen(name, flags.services) or (takes_orphans and session.is_orphan(name))
+    def __init__(self, session: Session, services: Sequence[ProjectService], request: TakeDown) -> None:
+        super().__init__(session, services)
+        self._request = request
+        self._salvaged = SalvagedFiles(session.client, *session.place, session.layout, partial(show, err=True))
 
-    services = [service for service in await session.all_services() if is_chosen(service.name)]
-    one_offs = [one for one in await session.one_offs() if is_chosen(one.service) or not flags.services]
-    one_offs = [one for one in one_offs if takes_orphans or one.replica.state is State.EXITED]
-    salvaged = SalvagedFiles(session.client, *session.place, session.layout, lambda line: show(line, err=True))
-    await _remember_ports(session)
-    await salvaged.request_existing()
-    await _fetch_files(session, services)
-    is_copied = await remove_containers(session, services, one_offs, flags.timeout)
-    left = [service.name for service in await session.all_services()]
-    left += [container.name for container in await session.one_offs()]
-    if left and not flags.services:
-        session.output.warn(f"{', '.join(left)} not removed: that takes --remove-orphans, or a service's --profile")
-    elif not flags.services:
-        await _fetch_files(session, None)
-        await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
-        await Deployer(session.client, *session.place).prune((), everywhere=True)
-    await (salvaged.collect() if left or flags.services else salvaged.collect_last())
-    if flags.volumes:
-        await _remove_volumes(session, flags.services, anonymous_in_use(services))
-    else:
-        await leave_dangling(session.client, *session.place, anonymous_in_use(services))
-    return is_copied
+    async def begin(self) -> None:
+        await _remember_ports(self._session)
+        await self._salvaged.request_existing()
+        await super().begin()
+
+    async def end(self) -> None:
+        await super().end()
+        session, request = self._session, self._request
+        if request.services or await session.all_services() or await session.one_offs():
+            await self._salvaged.collect()
+        else:
+            await _fetch_files(session, None)
+            await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
+            await Deployer(session.client, *session.place).prune((), everywhere=True)
+            await self._salvaged.collect_last()
+        if request.deletes_volumes:
+            await _remove_volumes(session, request.services, anonymous_in_use(self._services))
+        else:
+            await self.release(AnonymousVolumes.LEAVE_DANGLING)
+
+
+async def remove_leftovers(session: Session, named: Sequence[str]) -> bool:
+    """Remove what a project without workloads still has of them. Return whether their files are all copied."""
+    removal = ProjectRemoval(session, [], TakeDown(named, deletes_volumes=False, images=""))
+    await removal.begin()
+    await removal.end()
+    return not removal.has_left_files
+
+
+async def prepare_move(session: Session, request: TakeDown) -> None:
+    """Note what containers need to go on where the workloads end, in case the next ``up`` makes containers."""
+    try:
+        if services := await _describe_for_containers(session):
+            write_former_services(session, read_former_services(session) | services)
+        if request.deletes_volumes:
+            forget_volumes(session, list(request.services))
+    except (OSError, RefusalError) as error:  # `down` must work on a full disk, and with a damaged file
+        session.output.warn(f"containers will not get the host names and anonymous volumes of the workloads: {error}")
+
+
+async def _describe_for_containers(session: Session) -> dict[str, FormerService]:
+    claims = await Remover(session.client, *session.place).own(PERSISTENTVOLUMECLAIMS)
+    services = {}
+    for service in await session.all_services():
+        anonymous = mounted_anonymously(service.workload)
+        uids = {meta.name(claim): meta.uid(claim) for claim in claims if meta.name(claim) in anonymous}
+        hostname = service.workload["spec"]["template"]["spec"].get("hostname", "")
+        is_implied = hostname == meta.name(service.workload)  # any other is the file's, which may drop it
+        services[service.name] = FormerService(hostname if is_implied else "", uids)
+    return services
 
 
 async def _remember_ports(session: Session) -> None:
@@ -97,64 +143,8 @@ async def _remember_ports(session: Session) -> None:
 async def _fetch_files(session: Session, services: Sequence[ProjectService] | None) -> None:
     """Set aside what no runtime will salvage of some services, or with None of all the project's pods."""
     uids = {meta.uid(replica.pod) for service in services or () for replica in service.replicas}
-    files = FetchedFiles(
-        session.client, *session.place, session.layout, partial(show, err=True), take_trust({}).confirm
-    )
+    files = FetchedFiles(session.client, *session.place, session.layout, partial(show, err=True), session.trust.confirm)
     await files.set_aside(lambda pod: services is None or meta.uid(pod) in uids)
-
-
-async def remove(session: Session, flags: SimpleNamespace) -> None:
-    await session.open(flags.services, wakes=True)
-    if flags.stop:
-        running = await session.services(flags.services)
-        await save_unkept_files(session, running)
-        await stop_in_order(session, running, None)
-    services = await session.services(flags.services)
-    stopped = [one for one in services if all(each.state in (State.EXITED, State.CREATED) for each in one.replicas)]
-    if not stopped:
-        show("No stopped containers", err=True)
-        return
-    question = f"Going to remove {', '.join(one.name for one in containers_of(stopped))}"
-    if flags.force:
-        show(question)
-    if flags.force or await confirm(question):
-        await _fetch_files(session, stopped)
-        is_copied = await remove_containers(session, stopped, [], None)
-        anonymous = anonymous_in_use(stopped)
-        if flags.volumes:
-            await _remove_volumes(session, [service.name for service in stopped], anonymous, only=anonymous)
-        else:
-            await leave_dangling(session.client, *session.place, anonymous)
-        if not is_copied:
-            raise RefusalError(FILES_LEFT)
-
-
-async def remove_containers(
-    session: Session, services: Sequence[ProjectService], one_offs: Sequence[Container], grace_seconds: int | None
-) -> bool:
-    """Return whether all their files that the user wants are known to be copied. If not, a warning has said why."""
-    remover = Remover(session.client, *session.place)
-
-    async def remove_one_off(container: Container) -> None:
-        await session.delete_pod(container.replica.pod, 1 if grace_seconds == 0 else grace_seconds)  # 0 does not wait
-        await wait_until_gone(session.client, PODS, container.replica.pod)
-        session.output.event("Container", container.name, "Removed")
-
-    async def remove_service(service: ProjectService) -> None:
-        session.report(service, "Removing")
-        await remover.remove_containers(service, grace_seconds)
-        session.report(service, "Removed")
-
-    data = application_data(session)
-    await data.hand_over(lambda writer: any(writer.name == service.name for service in services))
-    await asyncio.gather(*map(remove_one_off, one_offs))
-    await stop_in_order(session, services, grace_seconds)
-    await Deployer(session.client, *session.place).adopt_claims()
-    await asyncio.gather(*map(remove_service, services))
-    is_copied = await data.copy_ended(is_removal=True)
-    generated = [one.workload for one in services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
-    await remover.remove_addresses(set(map(meta.name, generated)))
-    return is_copied or copy_scope() == "none"
 
 
 async def remove_unused_volumes(session: Session, services: Collection[str], in_use: Collection[str]) -> None:
@@ -226,7 +216,7 @@ async def _remove_volume(session: Session, remover: Remover, claim: JSONObject, 
 async def remove_images(
     session: Session,
     definition: Definition,
-    flags: SimpleNamespace,
+    request: TakeDown,
     in_use: Collection[str] = (),
     last_run: Collection[tuple[str, str]] = (),
 ) -> None:
@@ -238,8 +228,8 @@ async def remove_images(
 
     keys = [
         key
-        for key in flags.services or definition.services
-        if flags.rmi == "all" or "image" not in definition.services[key]
+        for key in request.services or definition.services
+        if request.images == "all" or "image" not in definition.services[key]
     ]
     own = {str(parse_reference(definition.image(key))) for key in keys}
     used = {*in_use, *await _used_images(session)}
@@ -248,8 +238,8 @@ async def remove_images(
     candidates = [(key, definition.node_image(key)) for key in keys]
     candidates += [(key, image_id) for key, image_id in last_run if key in keys and definition.builder_of(key)]
     for key, reference in candidates:  # before any removal, which takes all names of an image that services share
-        request = {"image": {"image": reference}}
-        if image := (await session.runtime.call("ImageStatus", request, "ImageService")).get("image"):
+        query = {"image": {"image": reference}}
+        if image := (await session.runtime.call("ImageStatus", query, "ImageService")).get("image"):
             images[image["id"]] = image
             names.setdefault(image["id"], set()).add(definition.image(key))
 

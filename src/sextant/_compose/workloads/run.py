@@ -1,31 +1,24 @@
-"""``run``. If the service is up to date and its dependencies run, its live pod template is all that is needed."""
+"""The container of ``run``: a pod made from the template of its service."""
 
-import asyncio
-import contextlib
 import json
 import os
+from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
-from types import SimpleNamespace
 
-from sextant._compose.context import assignments
 from sextant._compose.errors import RefusalError
-from sextant._compose.flags import wants_terminal
+from sextant._compose.requests import Run
+from sextant._compose.workloads.attaching import forwarding_signals, relay
+from sextant._compose.workloads.blocking import BlockingSession
 from sextant._compose.workloads.executing import run_in, stream_fields
 from sextant._compose.workloads.one_offs import RUN_LABEL, OneOff, one_off_pod, publishing
-from sextant._compose.workloads.runtime import NoContainerError
-from sextant._compose.workloads.session import REMOVED_BY, Container, Session, ending_signals
-from sextant._compose.workloads.up import handle_orphans, is_running
+from sextant._compose.workloads.session import REMOVED_BY, Container, Session
 from sextant._compose.workloads.written_sources import NotCopiedError
-from sextant._project.compose_file.syntax import split_command
-from sextant._project.compose_file.variables import read_env_file
 from sextant._project.deploying.remote_claims import remote_claims
 from sextant._project.workloads.volumes import claims_of
-from sextant.api._projects import FIELD_MANAGER, SOURCES_ANNOTATION, Health, ProjectService, State, replica_of
+from sextant.api._projects import FIELD_MANAGER, SOURCES_ANNOTATION, State, replica_of
 from sextant.api._workloads.rollout import find_problem
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS
-from sextant.client._stdio.channels import Stdio, converse
 from sextant.client.lookup import find
 from sextant.client.resources import PODS, SERVICES
 from sextant.client.rest import Selection
@@ -41,42 +34,58 @@ _SILENT_POLLS = 500
 _IDLE = ("/.sextant/busybox", "sleep", "inf")
 
 
-async def run(session: Session, flags: SimpleNamespace) -> int:
-    has_terminal = wants_terminal(flags)
-    session.output.is_quiet |= flags.quiet
-    session.output.shows_builds = not flags.quiet_build
-    await session.open([flags.service], creates=True, runs=True)
-    one_off = _describe(session, flags, has_terminal=has_terminal)
-    services = {service.name: service for service in await session.all_services()}
-    await handle_orphans(session, flags, list(services.values()))
-    if flags.name and any(other.name == flags.name for other in await session.one_offs()):
-        raise RefusalError(f'Conflict. The container name "/{flags.name}" is already in use')
-    if await _is_prepared(session, flags, services):
-        workload, addresses = services[flags.service].workload, list[JSONObject]()
-    else:
-        from sextant._compose.workloads.deploying import prepare_one_off
-
-        workload, *addresses = await prepare_one_off(session, flags)
+def run(cluster: BlockingSession, request: Run, objects: list[JSONObject]) -> int:
+    """``objects`` are the service's workload, and then the Services that the one-off may need."""
+    session, call = cluster.session, cluster.call
+    workload, *addresses = objects
+    one_off = _describe(session, request)
     template = workload["spec"]["template"]
     has_copy = SOURCES_ANNOTATION + template["spec"]["containers"][0]["name"] in meta.annotations(template)
-    if has_copy and flags.command and not flags.detach:
-        return await _run_on_copy(session, flags.service, workload, one_off)
-    pod = await _create(session, workload, addresses, one_off)
+    if has_copy and one_off.command and one_off.is_attached:
+        return call(_run_on_copy(session, request.service, workload, one_off))
+    pod = call(_create(session, workload, addresses, one_off))
     is_kept = False
     try:
-        status = await _wait_for_start(session, pod)
+        status = call(_wait_for_start(session, pod))
         if status.get("reason") == "StartError":
             raise RefusalError(status["message"])
-        is_kept = flags.detach or not flags.rm
-        if flags.detach:
+        is_kept = not (one_off.is_attached and one_off.is_removed)
+        if not one_off.is_attached:
             print(status["id"])
             return exit_codes.OK
-        return await _attach(session, status["id"], one_off)
+        with forwarding_signals(cluster, status["id"], kills_at_third=True):
+            return call(relay(session, status["id"], has_stdin=one_off.has_stdin, has_terminal=bool(one_off.terminal)))
     finally:
         if not is_kept:
-            await session.delete_pod(pod)
-        elif addresses and not flags.detach:
-            await _release_ports(session, pod)
+            call(session.delete_pod(pod))
+        elif addresses and one_off.is_attached:
+            call(_release_ports(session, pod))
+
+
+def _describe(session: Session, request: Run) -> OneOff:
+    token, process = os.urandom(6).hex(), request.process
+    return OneOff(
+        request.name or f"{session.name}-{request.service}-run-{token}",
+        token,
+        process.command,
+        _entrypoint(session, request),
+        process.env,
+        process.user,
+        process.workdir,
+        _terminal_size() if process.has_terminal else "",
+        is_attached=not process.is_detached,
+        has_stdin=process.has_stdin,
+        is_removed=request.is_removed,
+        has_aliases=request.uses_aliases,
+    )
+
+
+def _entrypoint(session: Session, request: Run) -> Sequence[str] | None:
+    """Return the entry point, unless it is the service's. Without a Compose file, a command replaces it."""
+    if request.entrypoint is not None:
+        return request.entrypoint
+    own = session.definition.services[request.service].get("entrypoint") if session.definition else []
+    return [] if request.process.command and own is not None and not any(own) else None
 
 
 async def _run_on_copy(session: Session, service: str, workload: JSONObject, one_off: OneOff) -> int:
@@ -109,71 +118,9 @@ def _how_to_recover(pod: JSONObject) -> str:
     return f"its container is kept. To get them: {pack} >files.tar\nto remove it: {to_type('delete', 'pod', *place)}"
 
 
-def _describe(session: Session, flags: SimpleNamespace, *, has_terminal: bool) -> OneOff:
-    token = os.urandom(6).hex()
-    env: dict[str, str] = {}
-    for file in flags.env_from_file:
-        env |= read_env_file(Path(file), os.environ, set())
-    return OneOff(
-        flags.name or f"{session.name}-{flags.service}-run-{token}",
-        token,
-        flags.command,
-        _entrypoint(session, flags),
-        env | assignments(session, flags.env),
-        flags.user or "",
-        flags.workdir or "",
-        _terminal_size() if has_terminal else "",
-        is_attached=not flags.detach,
-        has_stdin=flags.interactive,
-        is_removed=flags.rm,
-        has_aliases=flags.use_aliases,
-    )
-
-
 def _terminal_size() -> str:
     columns, rows = os.get_terminal_size(0) if os.isatty(0) else (80, 24)
     return f"{columns}x{rows}"
-
-
-def _entrypoint(session: Session, flags: SimpleNamespace) -> list[str] | None:
-    """Return the entry point, unless it is the service's. Without a Compose file, a command replaces it."""
-    if flags.entrypoint is not None:
-        try:
-            return split_command(flags.entrypoint)[0]
-        except ValueError as error:
-            raise RefusalError(f"--entrypoint: {error}") from error
-    own = session.definition.services[flags.service].get("entrypoint") if session.definition else []
-    return [] if flags.command and own is not None and not any(own) else None
-
-
-async def _is_prepared(session: Session, flags: SimpleNamespace, services: dict[str, ProjectService]) -> bool:
-    definition, own = session.definition, services.get(flags.service)
-    has_more = flags.build or flags.pull == "always" or flags.volume or flags.publish or flags.service_ports
-    if has_more or not own:
-        return False
-    if not definition:
-        if own.image.startswith("sextant.local/"):
-            session.output.progress("note: this runs the deployed image; --build takes up the edits since then")
-        return not flags.use_aliases
-    needed = [] if flags.no_deps else definition.with_dependencies([flags.service])
-    if not all(
-        _meets(services.get(name), entry) for one in needed for name, entry in definition.dependencies(one).items()
-    ):
-        return False
-    if not await session.is_up_to_date(own):
-        return False
-    for name in needed[1:]:
-        session.report(services[name], "Running")
-    return True
-
-
-def _meets(service: ProjectService | None, dependency: JSONObject) -> bool:
-    if not service or not is_running(service):
-        return False
-    is_healthy = all(replica.health is Health.HEALTHY for replica in service.replicas)
-    return bool(
-        dependency["condition"] == "service_started" or (dependency["condition"] == "service_healthy" and is_healthy)
-    )
 
 
 async def _create(session: Session, workload: JSONObject, addresses: list[JSONObject], one_off: OneOff) -> JSONObject:
@@ -238,25 +185,3 @@ async def _wait_for_start(session: Session, pod: JSONObject) -> JSONObject:
             if polls == _SILENT_POLLS:
                 session.output.warn(f"waiting for {name}: {problem.text}")
         await session.client.clock.sleep(_POLL_SECONDS)
-
-
-async def _attach(session: Session, container_id: str, one_off: OneOff) -> int:
-    has_terminal, has_stdin = bool(one_off.terminal), one_off.has_stdin
-    streams = stream_fields(has_stdin=has_stdin, has_terminal=has_terminal)
-    socket = await session.runtime.stream("Attach", {"containerId": container_id, **streams})
-    async with asyncio.TaskGroup() as group:
-        forwarding = group.create_task(_forward_signals(session, container_id))
-        code = await converse(socket, Stdio.own(passes_stdin=has_stdin), is_raw=has_terminal and has_stdin)
-        forwarding.cancel()
-    return code
-
-
-async def _forward_signals(session: Session, container_id: str) -> None:
-    """Pass on the signals that would end this command. The third kills, since a first process may ignore them."""
-    received = asyncio.Queue[str]()
-    for number in ending_signals():
-        asyncio.get_running_loop().add_signal_handler(number, received.put_nowait, number.name)
-    for is_last in (False, False, True):
-        name = await received.get()
-        with contextlib.suppress(NoContainerError):  # it has just ended
-            await session.runtime.signal(container_id, "SIGKILL" if is_last else name)

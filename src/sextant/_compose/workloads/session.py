@@ -2,22 +2,17 @@
 
 import asyncio
 import os
-import signal
-import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Collection, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from pathlib import Path
-from types import SimpleNamespace
 from typing import NamedTuple
 
 from sextant._compose.context import Context
 from sextant._compose.definition import CONFIG_HASH, load_definition
-from sextant._compose.docker_host import require_this_machine
-from sextant._compose.errors import NO_FILE, NotRunningError, RefusalError
-from sextant._compose.flags import check_flags
+from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.identity import find_named_by_dev, find_record, new_name
-from sextant._compose.output import show
+from sextant._compose.settings import Settings
 from sextant._compose.workloads.one_offs import AUTO_REMOVE
 from sextant._compose.workloads.runtime import LocalRuntime
 from sextant._project.errors import DevError
@@ -36,15 +31,15 @@ from sextant.api._projects import (
 )
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
+from sextant.client._apply.journal import wait_until_gone
 from sextant.client._projects import list_services
-from sextant.client._stdio.channels import read_input
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load
 from sextant.client.resources import PODS
 from sextant.client.rest import DeleteOptions, RestClient, Selection
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
-from sextant.foundation import exit_codes
 from sextant.foundation._waiting import Patience
+from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 
 REMOVED_BY = "sextant.dev/removed-by"
@@ -58,10 +53,26 @@ class Container(NamedTuple):
     service: str
     replica: Replica
     number: int
+    project: str = ""
+    """Compose's name for the project, with which the usual name of a replica begins."""
 
     @property
     def name(self) -> str:
         return self.replica.name
+
+    @property
+    def short_name(self) -> str:
+        """The name before its lines in a log, such as ``web-1``."""
+        short = f"{self.service}-{self.number}"
+        return short if self.name == f"{self.project}-{short}" else self.name
+
+    @property
+    def state(self) -> str:
+        return self.replica.state.value
+
+    @property
+    def is_active(self) -> bool:
+        return self.replica.state in (State.RUNNING, State.RESTARTING)
 
     @property
     def is_one_off(self) -> bool:
@@ -77,17 +88,28 @@ class Container(NamedTuple):
         """The runtime's id of its latest run; "" before the first."""
         return str(self.status.get("containerID", "")).rpartition("/")[2]
 
+    @property
+    def exit_codes(self) -> dict[str, int]:
+        """By the runtime's id, the exit codes of its last two runs, as far as those have ended."""
+        ends = ((self.status.get(key) or {}).get("terminated") for key in ("lastState", "state"))
+        return {end.get("containerID", "").rpartition("/")[2]: end["exitCode"] for end in ends if end}
+
 
 def containers_of(services: Sequence[ProjectService]) -> list[Container]:
-    return [Container(one.name, replica, number) for one in services for number, replica in enumerate(one.replicas, 1)]
+    containers = []
+    for service in services:
+        for number, replica in enumerate(service.replicas, 1):
+            containers.append(Container(service.name, replica, number, service.project))
+    return containers
 
 
 class Session(Context):
     """After ``open``, a project has a ``definition`` if it has Compose files, and a ``record`` if it was deployed."""
 
-    def __init__(self, settings: SimpleNamespace) -> None:
+    def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.runtime = LocalRuntime(self.layout)
+        self.clock: Clock = SystemClock()
         self.record: Record | None = None
         self.given_name = self.choice.name or os.environ.get("COMPOSE_PROJECT_NAME", "")
         self.new_name = resource_name(self.given_name or self.folder.name)
@@ -267,13 +289,11 @@ class Session(Context):
             options = DeleteOptions("Background", grace_seconds)
             await self.client.delete(PODS, meta.name(pod), meta.namespace(pod), options=options)
 
-    async def running(self, service: str, index: int = 0) -> list[Container]:
-        """Return a service's running containers, one-offs last, or the one with an ``index``. There is at least one."""
-        services, one_offs = await self.services([service]), await self.one_offs()
-        own = [one for one in (*containers_of(services), *one_offs) if one.service == service]
-        if found := [one for one in own if one.replica.state is State.RUNNING and index in (0, one.number)]:
-            return found
-        raise NotRunningError(service, index, has_containers=bool(own))
+    async def end_one_off(self, container: Container, grace_seconds: int | None) -> None:
+        """Delete the pod of a one-off, and wait until its process has ended."""
+        pod = container.replica.pod
+        await self.delete_pod(pod, 1 if grace_seconds == 0 else grace_seconds)  # with 0, the pod is gone before that
+        await wait_until_gone(self.client, PODS, pod)
 
     async def changes(self) -> AsyncGenerator[None, None]:
         """Yield at once, and whenever the project's pods have changed."""
@@ -286,8 +306,7 @@ class Session(Context):
                     yield
 
     def report(self, service: ProjectService, status: str) -> None:
-        for replica in service.current_replicas:
-            self.output.event("Container", replica.name, status)
+        self.output.report(service.current_replicas, status)
 
     async def close(self) -> None:
         await self.runtime.close()
@@ -300,44 +319,3 @@ def _is_left_to_remove(pod: JSONObject) -> bool:
     annotations = meta.annotations(pod)
     was_killed = REMOVED_BY in annotations and not Path("/proc", annotations[REMOVED_BY]).exists()
     return was_killed or AUTO_REMOVE in annotations
-
-
-async def confirm(question: str) -> bool:
-    show(f"{question} [y/N] ", nl=False)
-    answer = await anext(read_input(sys.stdin.fileno()), b"")
-    return answer.lower().split()[:1] in ([b"y"], [b"yes"])
-
-
-def ending_signals() -> list[signal.Signals]:
-    is_under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    return [signal.SIGINT, signal.SIGTERM, *([] if is_under_nohup else [signal.SIGHUP])]
-
-
-def run_verb(
-    handler: Callable[[Session, SimpleNamespace], Awaitable[int | None]],
-    settings: SimpleNamespace,
-    flags: SimpleNamespace,
-) -> int:
-    """Run a verb and return its exit code. Each of the ``ending_signals`` cancels it."""
-    require_this_machine()
-    check_flags(flags)
-
-    async def run() -> int:
-        session, task = Session(settings), asyncio.current_task()
-        assert task is not None
-        for number in ending_signals():
-            asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-        try:
-            return await handler(session, flags) or exit_codes.OK
-        finally:
-            await session.close()
-
-    try:
-        return asyncio.run(run())
-    except asyncio.CancelledError:  # also by a further signal, while the session closes
-        return exit_codes.INTERRUPTED
-    except ExceptionGroup as group:
-        first: Exception = group
-        while isinstance(first, ExceptionGroup):
-            first = first.exceptions[0]
-        raise first from first.__cause__

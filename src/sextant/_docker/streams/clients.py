@@ -21,12 +21,16 @@ _HEAD_POLL_SECONDS = 0.002
 _LINGER_SECONDS = 60.0
 
 
-class Client(Protocol):
-    """A client that is attached to a process."""
+class InputSource(Protocol):
+    """Where the input of an attached process comes from."""
 
     async def read(self) -> bytes:
         """Return the next input, or ``b""`` if the client has closed its side or has gone."""
         ...
+
+
+class Client(InputSource, Protocol):
+    """A client that is attached to a process."""
 
     async def write(self, stream: int, data: bytes) -> None:
         """Send output, and wait while the client is behind. Raises ConnectionError if it has gone."""
@@ -104,7 +108,7 @@ def parse_detach_keys(text: str) -> bytes | None:
     return bytes(codes)
 
 
-async def copy_input(client: Client, write: Callable[[bytes], Awaitable[object]], detach_keys: bytes) -> bool:
+async def copy_input(client: InputSource, write: Callable[[bytes], Awaitable[object]], detach_keys: bytes) -> bool:
     """Copy a client's input up to its end or to the ``detach_keys``, if any. Return whether those were typed."""
     held = b""  # what may be the beginning of the keys
     while piece := await client.read():

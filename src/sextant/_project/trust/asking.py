@@ -3,6 +3,7 @@
 import asyncio
 import os
 import sys
+from pathlib import Path
 from typing import Any
 
 from sextant._project.trust.approval import Trust
@@ -12,8 +13,16 @@ from sextant.foundation._reporting import show
 def take_trust(flags: dict[str, Any]) -> Trust:
     """Remove the values of ``trust_options`` from a command's ``flags``, and return them."""
     given = {name: flags.pop(name) for name in ("allowed_paths", "approves_all", "is_strict") if name in flags}
+    return trust_at_terminal(**given)
+
+
+def trust_at_terminal(
+    allowed_paths: tuple[Path, ...] = (), *, approves_all: bool = False, is_strict: bool = False
+) -> Trust:
+    """Return the trust that flags give. The rest is asked at the terminal, if there is one."""
     has_terminal = sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
-    return Trust(**given, confirm=_confirm if has_terminal else None)
+    confirm = _confirm if has_terminal else None
+    return Trust(allowed_paths=allowed_paths, approves_all=approves_all, is_strict=is_strict, confirm=confirm)
 
 
 async def _confirm(question: str) -> bool:

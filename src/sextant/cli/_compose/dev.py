@@ -2,16 +2,17 @@
 
 import math
 import os
+from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import click
 from click.core import ParameterSource
 
-from sextant._compose.dispatch import run_command
+from sextant._compose.commands.up import UP, UpOptions
 from sextant._project.compose_file.loading import find_compose_files
 from sextant._project.sources.boundary import UNBOUNDED
-from sextant.cli._compose.syntax import compose, defaults_of
+from sextant.cli._compose.parsing import run_command
+from sextant.cli._compose.syntax import default_settings
 from sextant.cli.options import NAMES
 
 _SHARED = ("profiles", "allowed_paths", "approves_all", "is_strict", "no_install", "data_dir")
@@ -29,11 +30,11 @@ def refuse_other_flags(context: click.Context) -> None:
 
 def run_on_engine(context: click.Context, directory: Path, wait_seconds: float) -> int:
     given = context.params
-    files = list(map(str, given["manifests"]))
+    files = tuple(map(str, given["manifests"]))
     if not (files or find_compose_files(directory, os.environ, UNBOUNDED)):
         raise click.ClickException(f"--docker needs a Compose file, and {directory} has none: -f names one")
-    settings = compose.make_context("compose", ["up"]).params | {name: given[name] for name in _SHARED}
-    settings |= {"files": files, "project_directory": "" if files else str(directory)}
-    flags = defaults_of("up") | {"is_dev": True, "build": True, "wait_timeout": math.ceil(wait_seconds)}
-    flags["wait" if given["once"] else "watch"] = True
-    return run_command("up", SimpleNamespace(**settings), SimpleNamespace(**flags))
+    shared = {name: given[name] for name in _SHARED}
+    settings = replace(default_settings(), **shared, files=files, project_directory="" if files else str(directory))
+    is_once = given["once"]
+    options = UpOptions(is_dev=True, build=True, wait=is_once, watch=not is_once, wait_timeout=math.ceil(wait_seconds))
+    return run_command(UP, settings, options)

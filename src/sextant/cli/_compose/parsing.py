@@ -1,13 +1,17 @@
 """Makes click parse and fail as Compose does: ``--flag=false``, bare messages, and the exit code 1."""
 
 import contextlib
+import functools
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import click
 
 from sextant._compose.errors import RefusalError
+from sextant._compose.flags import refuse_excluded_flags
+from sextant._compose.settings import Command, Options, Settings
+from sextant._compose.signals import interrupting
+from sextant.cli._compose.parameters import parameters_of
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
@@ -69,23 +73,28 @@ class ComposeGroup(click.Group):
 
 
 class Verb(click.Command):
-    """A verb. Unless it names its ``handler``, a ``module:function`` of ``sextant._compose``, ``dispatch`` finds one.
+    """A verb. ``load`` imports its code, which declares its flags. That happens only when those are needed."""
 
-    ``implied`` has the values of flags that its code reads, and that it does not offer.
-    """
+    def __init__(self, name: str, summary: str, load: Callable[[], Command[Any]]) -> None:
+        super().__init__(name, help=summary)
+        self._load = load
+        del self.params
 
-    def __init__(
-        self,
-        name: str,
-        summary: str,
-        *params: click.Parameter,
-        handler: str = "",
-        implied: Callable[[], dict[str, Any]] = dict,
-    ) -> None:
-        takes_command = any(param.name == "command" for param in params)
-        super().__init__(name, {"allow_interspersed_args": not takes_command}, params=list(params), help=summary)
-        self._handler = handler
-        self._implied = implied
+    @functools.cached_property
+    def params(self) -> list[click.Parameter]:  # type: ignore[override]
+        return parameters_of(self._load().options)
+
+    def make_context(
+        self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
+    ) -> click.Context:
+        takes_command = any(param.name == "command" for param in self.params)  # its flags are not the verb's
+        extra["allow_interspersed_args"] = not takes_command
+        return super().make_context(info_name, args, parent, **extra)
+
+    def invoke(self, ctx: click.Context) -> int:
+        command, settings = self._load(), ctx.find_object(Settings)
+        assert settings is not None, "the group has made them"
+        return run_command(command, settings, command.options(**ctx.params))
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         assigned: dict[str, bool] = {}
@@ -111,13 +120,15 @@ class Verb(click.Command):
             is_value = not is_value and _awaits_value(word, options)
         yield from words
 
-    def invoke(self, ctx: click.Context) -> int:
-        from sextant._compose import dispatch
 
-        flags = SimpleNamespace(**self._implied() | ctx.params)
-        if self._handler:
-            return dispatch.run_handler(self._handler, ctx.obj, flags)
-        return dispatch.run_command(str(self.name), ctx.obj, flags)
+def run_command(command: Command[Options], settings: Settings, options: Options) -> int:
+    """Run a command and return its exit code. The signals that end a process interrupt it."""
+    refuse_excluded_flags(options)
+    try:
+        with interrupting():
+            return command.run(settings, options) or exit_codes.OK
+    except KeyboardInterrupt:
+        return exit_codes.INTERRUPTED
 
 
 def _awaits_value(word: str, options: dict[str, click.Option]) -> bool:
@@ -125,30 +136,3 @@ def _awaits_value(word: str, options: dict[str, click.Option]) -> bool:
     names = [word] if word.startswith("--") else [f"{word[:1]}{letter}" for letter in word[1:]]
     takes_value = [name in options and not options[name].is_flag for name in names]
     return any(takes_value) and not any(takes_value[:-1])
-
-
-def complete_service(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[str]:
-    """Return the services that a shell offers. A project that does not load has none, and a command tells why."""
-    from sextant._compose.context import choice_of
-    from sextant._compose.definition import load_definition
-
-    assert ctx.parent is not None, "it is a verb's"
-    try:
-        definition = load_definition(choice_of(SimpleNamespace(**ctx.parent.params)))
-    except SextantError:
-        return []
-    names = [*definition.services, *definition.model.inactive_services] if definition else []
-    return sorted(name for name in names if name.startswith(incomplete))
-
-
-def switch(names: str, summary: str = "", *, default: bool | None = False) -> click.Option:
-    """Return a flag without a value. One without a ``summary`` asks for what is so anyway, and is not listed."""
-    return click.Option(names.split(), is_flag=True, flag_value=True, default=default, help=summary, hidden=not summary)
-
-
-def valued(names: str, metavar: str, summary: str, **settings: Any) -> click.Option:
-    return click.Option(names.split(), metavar=metavar, help=summary, **settings)
-
-
-def choice(names: str, values: str, summary: str, **settings: Any) -> click.Option:
-    return click.Option(names.split(), type=click.Choice(values.split()), help=summary, **settings)

@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import sys
+import threading
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from types import TracebackType
@@ -14,6 +15,10 @@ from sextant.foundation._platform.terminals import raw_mode
 from sextant.foundation.clock import SystemClock
 
 _RESIZE_POLL_SECONDS = 0.25
+
+
+def _size() -> os.terminal_size:
+    return shutil.get_terminal_size() if sys.platform == "win32" else os.get_terminal_size(sys.stdin.fileno())
 
 
 class Terminal:
@@ -35,10 +40,11 @@ class Terminal:
 
     async def sizes(self) -> AsyncIterator[tuple[int, int]]:
         """Yield the terminal's size as (columns, rows): once at the start, then after each resize."""
-        if sys.platform == "win32":  # it has no signal for a resize
+        # Windows has no signal for a resize, and only the main thread can handle one.
+        if sys.platform == "win32" or threading.current_thread() is not threading.main_thread():
             last = None
             while True:
-                if (size := shutil.get_terminal_size()) != last:
+                if (size := _size()) != last:
                     yield size.columns, size.lines
                 last = size
                 await SystemClock().sleep(_RESIZE_POLL_SECONDS)
@@ -48,7 +54,7 @@ class Terminal:
             loop.add_signal_handler(signal.SIGWINCH, changed.set)
             try:
                 while True:
-                    size = os.get_terminal_size(sys.stdin.fileno())
+                    size = _size()
                     yield size.columns, size.lines
                     await changed.wait()
                     changed.clear()

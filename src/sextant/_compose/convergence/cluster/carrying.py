@@ -1,12 +1,9 @@
-"""Carries the host names and anonymous volumes of a project's workloads over to its containers."""
+"""Carries the anonymous volumes of a project's workloads over to its containers."""
 
 from collections.abc import Mapping
 
 from sextant._compose.convergence.cluster.sessions import in_session
-from sextant._compose.engine.project import Project
 from sextant._compose.errors import RefusalError
-from sextant._compose.moves import FormerService, read_former_services, write_former_services
-from sextant._compose.workloads.removal import Remover
 from sextant._compose.workloads.session import Session
 from sextant._project.workloads import volumes
 from sextant.api._projects import DISPOSABLE_ANNOTATION, EXTERNAL_ANNOTATION, FIELD_MANAGER, PROJECT_LABEL
@@ -16,25 +13,6 @@ from sextant.client._rebinding import rebind
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.foundation.jsonio import JSONObject
-
-
-def remember_workloads(project: Project) -> None:
-    """Note what the project's workloads have, before ``down`` removes them."""
-    if services := _describe_workloads(project):
-        write_former_services(project, read_former_services(project) | services)
-
-
-@in_session
-async def _describe_workloads(session: Session) -> dict[str, FormerService]:
-    claims = await Remover(session.client, *session.place).own(PERSISTENTVOLUMECLAIMS)
-    services = {}
-    for service in await session.all_services():
-        anonymous = volumes.mounted_anonymously(service.workload)
-        uids = {meta.name(claim): meta.uid(claim) for claim in claims if meta.name(claim) in anonymous}
-        hostname = service.workload["spec"]["template"]["spec"].get("hostname", "")
-        is_implied = hostname == meta.name(service.workload)  # any other is the file's, which may drop it
-        services[service.name] = FormerService(hostname if is_implied else "", uids)
-    return services
 
 
 @in_session

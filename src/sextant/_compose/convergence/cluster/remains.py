@@ -1,51 +1,51 @@
 """The end of ``down``: claims and images, which either form of the project may have made."""
 
 from collections.abc import Collection, Sequence
-from types import SimpleNamespace
 
 from sextant._compose.convergence.cluster.claims import claims_in_use, wait_for_pods
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.removing import FILES_LEFT, remove_images, remove_unused_volumes, take_down
+from sextant._compose.requests import TakeDown
+from sextant._compose.workloads.removing import FILES_LEFT, remove_images, remove_leftovers, remove_unused_volumes
 from sextant._compose.workloads.session import Session
 from sextant.foundation.jsonio import JSONObject
 
 
-def remove_remains(
-    project: Project, flags: SimpleNamespace, removed: Sequence[Container], *, of_workloads: bool
-) -> None:
+def remove_remains(project: Project, request: TakeDown, removed: Sequence[Container], *, of_workloads: bool) -> None:
     """Act on ``--volumes`` and ``--rmi``. ``of_workloads`` also removes what workloads may have left."""
     claims = claims_in_use(project)
     images = {one.summary["ImageID"] for one in list_containers(project.engine)}
-    untagged = _untag_builds(project, flags, images) if flags.rmi else set()
-    builds = _builds_of_docker_compose(project) if flags.rmi else set()
+    untagged = _untag_builds(project, request, images) if request.images else set()
+    builds = _builds_of_docker_compose(project) if request.images else set()
 
     async def remove(session: Session) -> None:
         if session.record:
-            if of_workloads and not await take_down(session, SimpleNamespace(**vars(flags) | {"volumes": False})):
+            if of_workloads and not await remove_leftovers(session, request.services):
                 raise RefusalError(FILES_LEFT)
             await wait_for_pods(session, removed)
-            if flags.volumes:
-                await remove_unused_volumes(session, flags.services, in_use=claims)
-        if flags.rmi and session.definition:
-            if not (services := [key for key in flags.services or session.definition.services if key not in untagged]):
+            if request.deletes_volumes:
+                await remove_unused_volumes(session, request.services, in_use=claims)
+        if request.images and session.definition:
+            if not (
+                services := [key for key in request.services or session.definition.services if key not in untagged]
+            ):
                 return
-            rest = SimpleNamespace(**vars(flags) | {"services": services})
+            rest = request._replace(services=services)
             last_run = {(one.service, one.summary["ImageID"]) for one in removed} | builds
             await remove_images(session, session.definition, rest, in_use=images, last_run=last_run)
 
     in_session(remove)(project)
 
 
-def _untag_builds(project: Project, flags: SimpleNamespace, in_use: Collection[str]) -> set[str]:
+def _untag_builds(project: Project, request: TakeDown, in_use: Collection[str]) -> set[str]:
     """Take Compose's name from the unused images that stay under their ``build.tags``, and return those services."""
     definition, engine, untagged = project.definition, project.engine, set()
     assert definition is not None, "--rmi needs one"
-    for service in flags.services or definition.services:
+    for service in request.services or definition.services:
         entry, name = definition.services[service], definition.image(service)
-        if not entry.get("build", {}).get("tags") or ("image" in entry and flags.rmi != "all"):
+        if not entry.get("build", {}).get("tags") or ("image" in entry and request.images != "all"):
             continue
         with ignoring(NOT_FOUND, CONFLICT):
             image = engine.get(f"/images/{name}/json")

@@ -1,0 +1,112 @@
+"""``ps``, ``port``, ``top`` and ``volumes``."""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from sextant._compose.dispatch import open_containers, open_project
+from sextant._compose.errors import RefusalError
+from sextant._compose.flags import Argument, Flag, Format, Index, OneService, Services, filter_value
+from sextant._compose.formatting import address_text, format_rows, show_lines, table
+from sextant._compose.limits import Limit
+from sextant._compose.output import show
+from sextant._compose.settings import Command, Settings
+from sextant._compose.steps.selecting import running_container
+from sextant._compose.threads import in_parallel
+
+_STATES = "created running restarting removing exited paused dead"
+_VOLUME_HEADERS = {name: name.upper() for name in ("Driver", "Labels", "Mountpoint", "Scope")} | {"Name": "VOLUME NAME"}
+OnlyIds = Annotated[bool, Flag("-q --quiet", "Only their ids.")]
+NoTrunc = Annotated[bool, Flag("--no-trunc", "Do not shorten ids and commands.")]
+
+
+@dataclass(frozen=True, kw_only=True)
+class PsOptions:
+    all: Annotated[bool, Flag("-a --all", "Also stopped containers, and those of 'run'.")] = False
+    quiet: OnlyIds = False
+    only_services: Annotated[bool, Flag("--services", "Only their services.")] = False
+    status: Annotated[tuple[str, ...], Flag("--status", "Only these.", choices=_STATES)] = ()
+    filter: Annotated[str, Flag("--filter", "The same as --status.", "status=STATE")] = ""
+    format: Format = ""  # the default may be in Docker's config.json
+    no_trunc: NoTrunc = False
+    orphans: Annotated[bool, Flag("--orphans", "Also services that the Compose file does not have, unless =false.")] = (
+        True
+    )
+    services: Services = ()
+
+
+def ps(settings: Settings, options: PsOptions) -> None:
+    states = list(options.status)
+    if options.filter:
+        states.append(filter_value(options.filter, "status"))
+    with open_project(settings, options.services) as backend:
+        is_all = options.all or bool(states)
+        containers = sorted(backend.containers(options.services, all=is_all, one_offs=is_all), key=lambda one: one.name)
+        if states:
+            containers = [one for one in containers if one.state in states]
+        if not options.orphans:
+            containers = [one for one in containers if backend.project.is_chosen(one.service, options.services)]
+        if options.quiet:
+            show_lines(one.id for one in containers if one.id)
+        elif options.only_services:
+            show_lines(dict.fromkeys(one.service for one in containers))
+        else:
+            rows = [backend.describe(one, is_whole=options.no_trunc) for one in containers]
+            show_lines(format_rows(rows, options.format or backend.default_ps_format(), backend.ps_headers))
+
+
+@dataclass(frozen=True, kw_only=True)
+class PortOptions:
+    protocol: Annotated[str, Flag("--protocol", "The port's protocol.", choices="tcp udp")] = "tcp"
+    index: Index = 0
+    service: OneService
+    private_port: Annotated[int, Argument()]
+
+
+def port(settings: Settings, options: PortOptions) -> None:
+    with open_project(settings, [options.service]) as backend:
+        container = running_container(backend, options.service, options.index)
+        addresses: dict[str, str] = {}
+        for one in backend.ports(container):
+            if one["PublishedPort"]:
+                addresses.setdefault(f"{one['TargetPort']}/{one['Protocol']}", address_text(one))
+    if (wanted := f"{options.private_port}/{options.protocol}") not in addresses:
+        raise RefusalError(f"no port {wanted} for container {container.name}: {', '.join(addresses)}")
+    show(addresses[wanted])
+
+
+@dataclass(frozen=True, kw_only=True)
+class TopOptions:
+    services: Services = ()
+
+
+def top(settings: Settings, options: TopOptions) -> None:
+    project = open_containers(settings, options.services, Limit.TOP).project
+    containers = [one for one in project.containers(options.services, one_offs=True) if one.state != "restarting"]
+    listings = in_parallel(lambda one: project.engine.get(f"{one.path}/top"), containers)
+    rows = []
+    for container, listing in zip(containers, listings, strict=True):
+        rows += [[container.service, str(container.number or ""), *process] for process in listing["Processes"] or ()]
+    if rows:
+        show_lines(table([["SERVICE", "#", *listings[0]["Titles"]], *rows], min_width=4, padding=2))
+
+
+@dataclass(frozen=True, kw_only=True)
+class VolumesOptions:
+    quiet: Annotated[bool, Flag("-q --quiet", "Only their names.")] = False
+    format: Format = "table"
+    services: Services = ()
+
+
+def volumes(settings: Settings, options: VolumesOptions) -> None:
+    with open_project(settings, options.services) as backend:
+        rows = sorted(backend.volumes(options.services), key=lambda row: row["Name"])
+    if options.quiet:
+        show_lines(row["Name"] for row in rows)
+    else:
+        show_lines(format_rows(rows, options.format, _VOLUME_HEADERS, ("Driver", "Name")))
+
+
+PS = Command(PsOptions, ps)
+PORT = Command(PortOptions, port)
+TOP = Command(TopOptions, top)
+VOLUMES = Command(VolumesOptions, volumes)

@@ -1,0 +1,183 @@
+"""``up``, and ``create``, ``scale`` and ``watch``, which are parts of it."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import Annotated, Any
+
+from sextant._compose.backend import Backend, C, Follower
+from sextant._compose.commands.attached import AttachedOptions, AttachedUp
+from sextant._compose.creation import Creation
+from sextant._compose.dispatch import Need, open_project
+from sextant._compose.engine.client import NoEngineError
+from sextant._compose.errors import RefusalError
+from sextant._compose.flags import (
+    WAIT_SUMMARY,
+    Argument,
+    Flag,
+    Services,
+    Timeout,
+    WaitTimeout,
+    refuse_flags_that_need_a_file,
+)
+from sextant._compose.limits import Limit
+from sextant._compose.overrides import scaled
+from sextant._compose.printer import Printer
+from sextant._compose.settings import Command, Settings
+from sextant._compose.steps.starting import Starter
+from sextant._compose.steps.stopping import stop_services
+from sextant._compose.threads import Background
+
+_ATTACHING = "abort_on_container_exit abort_on_container_failure exit_code_from attach attach_dependencies watch"
+_RECONNECT_SECONDS = 1.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class UpOptions(AttachedOptions):
+    detach: Annotated[bool, Flag("-d --detach", "Return once the containers have started.", excludes=_ATTACHING)] = (
+        False
+    )
+    wait: Annotated[bool, Flag("--wait", WAIT_SUMMARY, excludes=_ATTACHING)] = False
+    watch: Annotated[bool, Flag("-w --watch", "Sync or rebuild the services as their files change.")] = False
+    no_start: Annotated[
+        bool, Flag("--no-start", "Only create the containers.", excludes=f"{_ATTACHING} wait", needs_file=True)
+    ] = False
+    always_recreate_deps: Annotated[
+        bool, Flag("--always-recreate-deps", "Replace the containers of dependencies too.", needs_file=True)
+    ] = False
+    renew_anon_volumes: Annotated[
+        bool, Flag("-V --renew-anon-volumes", "Replace the containers, with new anonymous volumes.", needs_file=True)
+    ] = False
+    timeout: Timeout = None
+    wait_timeout: WaitTimeout = None
+    menu: Annotated[bool, Flag("--menu")] = False
+    is_dev: bool = False
+    """Whether the command is ``dev --docker``, which needs containers, and leaves them running."""
+
+
+def up(settings: Settings, options: UpOptions) -> int | None:
+    if options.menu:
+        raise RefusalError("--menu is not supported")
+    limit = Limit.DEV_DOCKER if options.is_dev else None
+    with _opened(settings, options, limit, watches=options.watch) as backend:
+        if definition := backend.project.definition:
+            chosen = options.chosen(definition)
+            for name in (options.exit_code_from, *options.attach):
+                if name and name not in chosen:
+                    raise RefusalError(f"no such service: {name}")
+        if options.watch:
+            _watch_attached(backend, options)
+            return None
+        services = backend.create(options)
+        if options.no_start or (definition and not definition.services):
+            return None
+        if not (options.detach or options.wait):
+            return AttachedUp(backend, options, services).run()
+        starter = Starter(backend, services)
+        starter.start(options.wait_timeout)
+        if options.wait:
+            starter.wait_until_healthy(options.wait_timeout)
+        return None
+
+
+@contextlib.contextmanager
+def _opened(
+    settings: Settings, creation: Creation, limit: Limit | None, *, watches: bool = False, need: Need = Need.UP
+) -> Iterator[Backend[Any]]:
+    """Open the project, with the replicas that ``--scale`` asks for."""
+    if creation.no_start and creation.scale:
+        limit = Limit.SCALE_UNSTARTED
+    elif settings.all_resources and not limit:
+        limit = Limit.ALL_RESOURCES
+    need = Need.CREATE if creation.no_start else need
+    with open_project(settings, creation.services, need, limit, watched=creation if watches else None) as backend:
+        project = backend.project
+        project.output.shows_builds = not creation.quiet_build
+        if project.definition:
+            project.definition = scaled(project.definition, creation.scale)
+        else:
+            refuse_flags_that_need_a_file(creation)
+        yield backend
+
+
+def _watch_attached(backend: Backend[C], options: UpOptions) -> None:
+    """Watch and print the output until interrupted, and then stop the named services."""
+    project = backend.project
+    if options.abort_on_container_exit or options.abort_on_container_failure or options.exit_code_from:
+        project.output.warn("with --watch, the exit of a container does not end the command")
+
+    def is_shown(container: C) -> bool:
+        started = options.chosen(project.definition) if project.definition else [container.service]
+        return container.service in options.shown_services(project, started)
+
+    printer = options.printer(project)
+    follow = partial(backend.follow, printer, is_shown, is_shown)
+    Background(partial(_print_endlessly, follow(), follow))
+    try:
+        backend.watch(options, printer, starts=True, keeps_dependencies=False)
+    except KeyboardInterrupt:
+        if not options.is_dev:
+            project.output.event("Compose", "Stopping", "Gracefully Stopping...")
+            own = [service for service in backend.services() if project.is_chosen(service.name, options.services)]
+            running = [service for service in own if any(one.is_active for one in service.containers)]
+            stop_services(backend, running, options.timeout)
+        raise
+
+
+def _print_endlessly(first: Follower[C], follow_again: Callable[[], Follower[C]]) -> None:
+    """Print also after all containers have ended, and after the cluster has restarted."""
+    from sextant.wire.http.messages import TransportError
+
+    follower: Follower[C] | None = first
+    while True:
+        with contextlib.suppress(NoEngineError, TransportError, ConnectionError):
+            for _ in (follower or follow_again()).exits(is_endless=True):
+                pass
+        follower = None
+        time.sleep(_RECONNECT_SECONDS)
+
+
+@dataclass(frozen=True, kw_only=True)
+class CreateOptions(Creation):
+    no_start: bool = True
+
+
+def create(settings: Settings, options: CreateOptions) -> None:
+    with _opened(settings, options, None) as backend:
+        if not backend.project.definition:
+            raise RefusalError("--no-start needs a Compose file")
+        backend.create(options)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScaleOptions:
+    no_deps: Annotated[bool, Flag("--no-deps", "Do not start the services that they depend on.")] = False
+    assignments: Annotated[tuple[str, ...], Argument("SERVICE=NUMBER...")]
+
+
+def scale(settings: Settings, options: ScaleOptions) -> None:
+    names = tuple(text.partition("=")[0] for text in options.assignments)
+    creation = Creation(services=names, scale=options.assignments, no_deps=options.no_deps)
+    with _opened(settings, creation, None, need=Need.CREATE) as backend:
+        Starter(backend, backend.create(creation)).start()
+
+
+@dataclass(frozen=True, kw_only=True)
+class WatchOptions:
+    no_up: Annotated[bool, Flag("--no-up", "Do not build and start the services first.")] = False
+    quiet: Annotated[bool, Flag("--quiet", "Do not print the output of builds.")] = False
+    services: Services = ()
+
+
+def watch(settings: Settings, options: WatchOptions) -> None:
+    creation = Creation(services=options.services, quiet_build=options.quiet)
+    with _opened(settings, creation, Limit.NO_UP if options.no_up else None, watches=True) as backend:
+        backend.watch(creation, Printer(backend.project.output), starts=not options.no_up, keeps_dependencies=True)
+
+
+UP = Command(UpOptions, up)
+CREATE = Command(CreateOptions, create)
+SCALE = Command(ScaleOptions, scale)
+WATCH = Command(WatchOptions, watch)

@@ -1,0 +1,17 @@
+"""Makes a command of a coroutine that needs the API server, and no project."""
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from sextant._compose.dispatch import run_in_session
+from sextant._compose.settings import Command, Options, Settings
+from sextant._compose.workloads.session import Session
+
+
+def session_command(
+    options: type[Options], work: Callable[[Session, Options], Coroutine[Any, Any, int | None]]
+) -> Command[Options]:
+    def run(settings: Settings, given: Options) -> int | None:
+        return run_in_session(settings, lambda session: work(session, given))
+
+    return Command(options, run)

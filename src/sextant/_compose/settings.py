@@ -1,0 +1,90 @@
+"""The flags before the verb, and a command: the record of its own flags, with the function that gets both."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Generic, Protocol, Self, TypeVar
+
+from sextant._compose.flags import Flag
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+    from sextant._project.builds.options import DevOptions
+    from sextant._project.deploying.target import Target
+    from sextant._project.pipeline.base import ProjectPipeline
+    from sextant.client.rest import RestClient
+    from sextant.images.building.cache import BuildCache
+
+Options = TypeVar("Options", bound="DataclassInstance")
+Progress = Annotated[
+    str | None,
+    Flag("--progress", "auto and tty are plain.", choices="auto tty plain json quiet", variable="COMPOSE_PROGRESS"),
+]
+
+
+class Dev(Protocol):
+    """What workloads borrow from ``sextant dev``. The command line supplies it, as neither tool imports the other."""
+
+    async def watch(self, pipeline: "ProjectPipeline") -> None:
+        """Run a pipeline, and sync or run it again whenever its files change. This does not return."""
+
+    async def deploy_folder(
+        self, options: "DevOptions", target: "Target", client: "RestClient", cache: "BuildCache"
+    ) -> None:
+        """Deploy a folder that has no Compose file as ``dev`` does, and go on to watch it if the options may sync."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    """The flags that choose the project and the form of the output."""
+
+    data_dir: Path
+    dev: Dev | None = None
+    files: Annotated[tuple[str, ...], Flag("-f --file", "A Compose file; repeatable.", "FILE")] = ()
+    project_name: Annotated[str, Flag("-p --project-name", "The project's name.", "NAME")] = ""
+    project_directory: Annotated[
+        str, Flag("--project-directory", "Where paths start.  [default: the first file's folder]", "PATH")
+    ] = ""
+    profiles: Annotated[tuple[str, ...], Flag("--profile", "Enable this profile; repeatable.", "NAME")] = ()
+    env_files: Annotated[
+        tuple[str, ...], Flag("--env-file", "Read variables from this file, not from .env; repeatable.", "FILE")
+    ] = ()
+    all_resources: Annotated[
+        bool, Flag("--all-resources", "Include the networks and volumes that no service uses.")
+    ] = False
+    compatibility: Annotated[
+        bool, Flag("--compatibility", "Name containers and images with underscores, as Compose 1 did.")
+    ] = False
+    ansi: Annotated[
+        str, Flag("--ansi", "When to use colours.", choices="auto always never", variable="COMPOSE_ANSI")
+    ] = "auto"
+    verbose: Annotated[bool, Flag("--verbose", "Print the debugging log.")] = False
+    no_ansi: Annotated[bool, Flag("--no-ansi", "The same as --ansi never.")] = False
+    progress: Progress = None
+    allowed_paths: Annotated[
+        tuple[Path, ...],
+        Flag(
+            "--allow-path",
+            "Let the project read and mount this path outside it; repeatable.",
+            "PATH",
+            variable="SEXTANT_ALLOW_PATH",
+            shows_variable=True,
+        ),
+    ] = ()
+    approves_all: Annotated[bool, Flag("--yes", "Apply objects that need approval without asking.")] = False
+    is_strict: Annotated[bool, Flag("--strict", "Refuse objects that need approval and lack it.")] = False
+    no_install: Annotated[
+        bool, Flag("--no-install", "Do not get missing programs, such as runc and buildah, with apt-get.")
+    ] = False
+
+    def quiet_if(self, is_quiet: bool) -> Self:
+        return replace(self, progress="quiet") if is_quiet else self
+
+
+class Command(Generic[Options]):
+    """Joins a record of options to the function that takes it, which returns its exit code or None for 0."""
+
+    def __init__(self, options: type[Options], run: Callable[[Settings, Options], int | None]) -> None:
+        self.options = options
+        self.run = run

@@ -1,0 +1,57 @@
+"""Restarts services. Of ``depends_on``, only the entries with ``restart: true`` must hold again."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from sextant._compose.backend import Backend, C, Service
+from sextant._compose.steps.order import Graph, dependents, graph_of, in_order, reachable
+from sextant._compose.steps.selecting import chosen_services
+from sextant._compose.steps.starting import Starter
+from sextant._compose.steps.stopping import dependents_first
+from sextant._compose.threads import in_parallel
+
+
+def restart_services(
+    backend: Backend[C], named: Collection[str], grace_seconds: int | None, *, with_dependents: bool = True
+) -> None:
+    active = chosen_services(backend, ())
+    followed: Graph = {
+        key: {name: entry for name, entry in needs.items() if entry.get("restart")}
+        for key, needs in graph_of(backend.project, active).items()
+    }
+    names = reachable(dependents(followed), named) if with_dependents else named
+    services = [service for service in active if backend.project.is_chosen(service.name, names)]
+    if restart := backend.restarter():
+        _restart_in_place(backend, services, followed, lambda container: restart(container, grace_seconds))
+    else:
+        _stop_and_start(backend, services, grace_seconds)
+
+
+def _restart_in_place(
+    backend: Backend[C], services: Sequence[Service[C]], followed: Graph, restart: Callable[[C], None]
+) -> None:
+    starter = Starter(backend, services)
+
+    def restart_container(container: C) -> None:
+        backend.project.output.report([container], "Restarting")
+        restart(container)
+        backend.project.output.report([container], "Started")
+
+    def restart_service(name: str) -> None:
+        starter.wait_for(followed[name])
+        in_parallel(restart_container, starter.services[name].containers)
+
+    order = {key: followed[key].keys() & starter.services.keys() for key in starter.services}
+    in_order(order, restart_service, starter.cancel)
+
+
+def _stop_and_start(backend: Backend[C], services: Sequence[Service[C]], grace_seconds: int | None) -> None:
+    """All are down at once, so each waits for all of its dependencies. Only the followed ones can keep it down."""
+    backend.check_start(services)
+    for service in services:
+        backend.project.output.report(service.containers, "Restarting")
+    dependents_first(backend.project, services, lambda service: backend.stop(service, grace_seconds))
+    graph: Graph = {
+        key: {name: entry | {"required": entry["required"] and entry.get("restart")} for name, entry in needs.items()}
+        for key, needs in graph_of(backend.project, services).items()
+    }
+    Starter(backend, services, graph).start()

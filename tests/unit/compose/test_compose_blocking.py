@@ -1,0 +1,80 @@
+"""Calls from the commands' threads into the session's event loop, and what an interruption does to them."""
+
+import asyncio
+import contextlib
+import signal
+import threading
+
+import pytest
+
+from sextant._compose.errors import RefusalError
+from sextant._compose.settings import Settings
+from sextant._compose.threads import Background
+from sextant._compose.workloads.blocking import BlockingSession, Feed
+from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
+from sextant._compose.workloads.session import Session
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with contextlib.closing(BlockingSession(Session(Settings(data_dir=tmp_path)))) as cluster:
+        yield cluster
+
+
+async def hang(steps, on_start):
+    try:
+        on_start()
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.to_thread(steps.append, "cleaned up")
+
+
+def test_an_interrupted_call_has_cleaned_up_when_the_interruption_goes_on(cluster):
+    steps, main = [], threading.main_thread().ident
+    with pytest.raises(KeyboardInterrupt):
+        cluster.call(hang(steps, lambda: threading.Timer(0.05, signal.pthread_kill, [main, signal.SIGINT]).start()))
+    assert steps == ["cleaned up"]
+
+
+def test_closing_ends_the_calls_of_other_threads_and_refuses_new_ones(cluster):
+    steps, has_started = [], threading.Event()
+    call = Background(lambda: cluster.call(hang(steps, has_started.set)))
+    has_started.wait()
+    cluster.close()
+    assert steps == ["cleaned up"]
+    for attempt in (call.result, lambda: cluster.call(hang(steps, has_started.set))):
+        with pytest.raises(RefusalError, match="interrupted"):
+            attempt()
+
+
+def test_a_feed_yields_its_items_and_then_the_error_of_a_task_group(cluster):
+    async def fail():
+        raise RefusalError("gone")
+
+    async def produce(publish):
+        publish("first")
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+
+    items = Feed(cluster).of(produce)
+    assert next(items) == "first"
+    with pytest.raises(RefusalError, match="gone"):
+        next(items)
+
+
+def test_a_deployment_learns_how_its_start_has_ended(cluster):
+    offer, steps = PendingStart([], (), None), []
+
+    async def deploy(start):
+        try:
+            await start(offer)
+        except RefusalError:
+            steps.append("holds the rest")
+            raise
+        return ["withheld"]
+
+    good, bad = (SuspendedDeployment(cluster, deploy) for _ in range(2))
+    assert (good.pending(), good.resume(), bad.pending(), steps) == (offer, ["withheld"], offer, [])
+    with pytest.raises(RefusalError, match="unhealthy"):
+        bad.resume(RefusalError("unhealthy"))
+    assert steps == ["holds the rest"]
