@@ -33,12 +33,15 @@ def compose_keys() -> str:
     return table(["Ignored with a warning", "Reason"], rows)
 
 
+
+
 def workload_limits() -> str:
-    rows = [(re.sub(r"--[a-z-]+|(?<=the command )\w+", r"`\g<0>`", one.subject), one.reason) for one in Limit]
-    return table(
-        ["Workloads lack", "Because"],
-        [(subject, reason.replace(" '", " `").replace("' ", "` ")) for subject, reason in rows],
-    )
+    def with_code(text: str) -> str:
+        """Mark flags, commands and what is in single quotes as code."""
+        text = re.sub(r"--[a-z-]+|(?<=the command )\w+", r"`\g<0>`", text)
+        return re.sub(r"(?<!\w)'([^']+)'", r"`\1`", text)
+
+    return table(["Workloads lack", "Because"], [(with_code(one.subject), with_code(one.reason)) for one in Limit])
 
 
 def docker_commands() -> str:
