@@ -11,6 +11,7 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.flags import require_terminal
 from sextant._compose.signals import forwarding
 from sextant._compose.workloads.blocking import BlockingSession
+from sextant._compose.workloads.events import wait_for_exit
 from sextant._compose.workloads.executing import stream_fields
 from sextant._compose.workloads.runtime import NoContainerError
 from sextant._compose.workloads.session import Container, Session
@@ -30,16 +31,19 @@ def attach(
         raise RefusalError(f"invalid detach keys ({detach_keys}) provided")
     if has_stdin and has_terminal:
         require_terminal()
-        return cluster.call(_relay_until_detached(cluster.session, container.id, keys))
-    is_forwarding = forwards_signals and not has_terminal
-    with forwarding_signals(cluster, container.id) if is_forwarding else contextlib.nullcontext():
-        return cluster.call(relay(cluster.session, container.id, has_stdin=has_stdin, has_terminal=has_terminal))
+        if cluster.call(_relay_until_detached(cluster.session, container.id, keys)):
+            return exit_codes.OK
+    else:
+        is_forwarding = forwards_signals and not has_terminal
+        with forwarding_signals(cluster, container.id) if is_forwarding else contextlib.nullcontext():
+            cluster.call(relay(cluster.session, container.id, has_stdin=has_stdin, has_terminal=has_terminal))
+    return cluster.call(wait_for_exit(cluster.session, container))  # only the stream of a one-off tells the code
 
 
 async def relay(
     session: Session, container_id: str, *, has_stdin: bool, has_terminal: bool, source: int | None = None
 ) -> int:
-    """Copy input and output until the container ends, and return its exit code. ``source`` replaces standard input."""
+    """Copy input and output until the container ends. Return the stream's exit code. ``source`` replaces stdin."""
     streams = stream_fields(has_stdin=has_stdin, has_terminal=has_terminal)
     stream = await session.runtime.stream("Attach", {"containerId": container_id, **streams})
     stdio = Stdio.own(passes_stdin=has_stdin)
@@ -68,8 +72,8 @@ class _Keyboard:
         return await anext(self.pieces, b"")
 
 
-async def _relay_until_detached(session: Session, container_id: str, keys: bytes) -> int:
-    """Kubernetes has no detach keys, so the input passes through a socket pair, before which they are looked for."""
+async def _relay_until_detached(session: Session, container_id: str, keys: bytes) -> bool:
+    """Return whether the user has detached. Kubernetes has no such keys, so the input is searched on its way."""
     from sextant._docker.streams.clients import copy_input
 
     near, far = socket.socketpair()
@@ -85,4 +89,4 @@ async def _relay_until_detached(session: Session, container_id: str, keys: bytes
             await asyncio.wait([typing, relaying], return_when=asyncio.FIRST_COMPLETED)
             typing.cancel()
             relaying.cancel()
-    return exit_codes.OK if relaying.cancelled() else relaying.result()
+    return relaying.cancelled()
