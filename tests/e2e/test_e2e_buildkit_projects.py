@@ -18,6 +18,7 @@ from tests.support.peers import needs_peer
 from tests.support.rootless import why_not_rootless
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400), pytest.mark.xdist_group("buildkit")]
+CAP_NET_RAW = 13
 WAIT = ["sh", "-c", "trap exit TERM; sleep 9999 & wait"]
 BUILDKIT_STEP = re.compile(r"#\d+ \[.*\d/\d\] ")
 
@@ -110,7 +111,7 @@ def test_a_change_of_builder_alone_recreates_no_container(engine, first, second)
 
 
 def test_a_step_gets_the_machines_settings_and_the_image_does_not(engine):
-    dockerfile = f"FROM {IMAGE}\nENV PIP_CERT=own\nUSER 7\n"
+    dockerfile = f"FROM {IMAGE}\nARG https_proxy\nENV PIP_CERT=own https_proxy=$https_proxy\nUSER 7\n"
     dockerfile += "RUN (echo npm $PIP_CERT $PIP_INDEX_URL $https_proxy; cat $NPM_CONFIG_GLOBALCONFIG; "
     dockerfile += "head -1 $SSL_CERT_FILE) >/tmp/seen"
     machine = {
@@ -129,9 +130,12 @@ def test_a_step_gets_the_machines_settings_and_the_image_does_not(engine):
 
 
 @needs_peer("buildah")
-def test_a_step_reaches_the_machines_loopback(engine):
+def test_a_step_reaches_the_machines_loopback_without_raw_sockets(engine):
     url = f"http://127.0.0.1:{MIRROR.partition(':')[2]}/v2/"
-    files, progress = built_files(engine, project(engine, f"FROM {IMAGE}\nRUN wget -qO /answer {url}"))
+    dockerfile = f"FROM {IMAGE}\nRUN wget -qO /answer {url} && grep CapEff /proc/self/status >/caps"
+    files, progress = built_files(engine, project(engine, dockerfile))
+    capabilities = int(re.search("[0-9a-f]{16}", files["/caps"])[0], 16)
+    assert not capabilities >> CAP_NET_RAW & 1
     assert files["/answer"].endswith("b'{}'")
     assert ("building with buildah: without root" in progress) == (engine.cluster.root.owner() != "root")
 
@@ -159,6 +163,42 @@ def test_image_build_takes_secrets_and_named_contexts(engine):
     flags = f"--build-context other={other} --secret id=a,src={other}/version --secret id=B"
     files, _ = built_files(engine, project(engine, dockerfile + "cat /run/secrets/* >/read"), flags, B="given ")
     assert (files["/version"], files["/read"]) == ("file 644 0:0 b'other'", "file 644 0:0 b'given other'")
+
+
+@pytest.mark.parametrize("remover", ["rmi {}", "system prune -af"])
+def test_dockers_client_lists_and_removes_a_built_image_by_composes_name(engine, remover):
+    folder = compose_project(engine, f"FROM {IMAGE}\nRUN echo {remover} >/made")
+    sextant(engine, folder, "compose --yes up -d")
+    name = f"{folder.name}-app"
+    assert name in engine.cli("ps --format {{.Image}}").lines
+    image = engine.ok("GET", f"/images/{name}/json")
+    assert image["RepoTags"] == [f"{name}:latest"]
+    sextant(engine, folder, "compose down")
+    assert engine.cli(remover.format(name)).code == 0
+    assert engine.request("GET", f"/images/{image['Id']}/json").status == 404
+    engine.pull_first_image()
+
+
+def test_dev_builds_a_workload_and_keeps_it_at_the_next_run(engine):
+    dockerfile = f"FROM {IMAGE}\nCOPY version /\nRUN --mount=type=cache,target=/c true\nCMD {json.dumps(WAIT)}"
+    folder = project(engine, dockerfile, version="1")
+
+    def pods() -> str:
+        return sextant(engine, folder, f"get pods -A -l sextant.dev/project={folder.name} -o name")
+
+    assert BUILDKIT_STEP.search(sextant(engine, folder, "dev --once --no-install --yes"))
+    first = pods()
+    sextant(engine, folder, "dev --once --no-install --yes")
+    assert pods() == first != ""
+    sextant(engine, folder, "dev --delete --yes")
+
+
+def test_composes_options_reach_the_steps(engine):
+    build = {"shm_size": "3m", "extra_hosts": ["db=192.0.2.7"], "network": "none", "no_cache": True}
+    checks = "df -k /dev/shm | grep -w 3072 && grep 192.0.2.7.db /etc/hosts && test $(ip -o link | wc -l) = 1"
+    folder = compose_project(engine, f"FROM {IMAGE}\nRUN {checks}", build)
+    for _ in range(2):
+        assert re.search(r"#\d+ [\d.]+ 192.0.2.7", sextant(engine, folder, "compose --yes build"))
 
 
 def test_a_failure_names_the_line_and_repeats_the_steps_output(engine):

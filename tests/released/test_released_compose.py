@@ -1,5 +1,6 @@
 """A Compose project that runs on a cluster of an earlier release, through an upgrade of that cluster."""
 
+import os
 import subprocess
 import sys
 
@@ -8,6 +9,7 @@ import pytest
 from tests.e2e.test_e2e_compose_verbs import HEALTHY, Compose, after, service
 from tests.e2e.test_e2e_dev import needs_buildah
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, needs_node, network_namespace, until
+from tests.support.docker.buildkit import PROGRAMS, require_peers
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -133,3 +135,26 @@ def test_the_last_release_gets_its_running_containers_back_without_facades(clust
     compose.cluster = old
     compose("up -d")
     assert compose("exec db cat /data/index.html").lines == ["started"]
+
+
+@needs_buildah
+def test_buildkit_recreates_no_container_of_the_last_release_until_an_edit(cluster, last_release, tmp_path):
+    require_peers()
+    cluster.prefix += ["env", f"PATH={os.environ['PATH']}:{PROGRAMS}"]
+    compose = Compose(on_release(last_release, cluster), tmp_path / "shop")
+    (compose.folder / "api").mkdir()
+    steps = "USER 0\nCOPY version /\nRUN --mount=type=cache,sharing=locked,target=/a/b echo $$ >/made"
+    (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\n{steps}\n")
+    (compose.folder / "api/version").write_text("1")
+    compose.define(api=service(build="api"))
+    compose("up -d")
+    before = compose("ps -q").lines
+
+    upgrade(compose, cluster)
+    for line in ("up -d", "up -d --build"):
+        compose(line)
+        assert compose("ps -q").lines == before
+
+    (compose.folder / "api/version").write_text("2")
+    assert "exporting to image" in compose("up -d --build").err
+    assert compose("exec api cat /version").lines == ["2"]

@@ -15,7 +15,7 @@ from sextant.images.building._size_limit import _build_limit
 from sextant.images.oci.reference import DEFAULT_HOST
 from sextant.images.remote.hosts import RESOLVE, RegistryHost, hosts_of
 from sextant.images.remote.resolver import is_loopback
-from sextant.runtime._containerd.protocol import CRI_NAMESPACE
+from sextant.runtime._containerd.protocol import CRI_NAMESPACE, STEP_RUNTIME
 from sextant.runtime.plugins.graph import Plugins
 from sextant.runtime.spec import apparmor
 
@@ -70,6 +70,7 @@ def _worker(daemon: Daemon, paths: Paths, gateway: str) -> JSONObject:
         "address": str(config.socket_path),
         "namespace": CRI_NAMESPACE,
         "snapshotter": next(name for name, one in snapshotters.items() if one is daemon.metadata.snapshotter),
+        "runtime": {"name": STEP_RUNTIME},
         "labels": {_HOST_GATEWAY_LABEL: gateway},
         "defaultCgroupParent": config.default_cgroup_parent,
         "networkMode": "cni",

@@ -190,7 +190,7 @@ async def _build_on_own_bases(
     dockerfile = request.dockerfile
     bases = {name: await _base_image(name, dockerfile, cache) for name in dockerfile.images()}
     handover = Handover(request, bases, cache, state)
-    may_keep = bool(state) and cache.reuses_steps
+    may_keep = bool(state) and cache.reuses_steps and "--no-cache" not in cache.builder_options
     has_buildah = program == "buildah" and not dockerfile.used_contexts()
     if isinstance(buildkit, BuildKit):
         if may_keep and handover.may_be_buildahs and (image := await _Buildah.find_cached(request, bases, cache)):

@@ -21,6 +21,8 @@ SCHEMA = Schema(
 )
 CGROUPS = Schema(Path(__file__).with_name("cgroups.z"))
 CRI_NAMESPACE = "k8s.io"
+STEP_RUNTIME = "io.sextant.build-step.v1"
+"""The runtime of BuildKit's steps: runc, but without raw sockets on the node's own network."""
 STAGED_IMAGE_PREFIX = "sextant-staged:"
 """How the name of an image begins that a build is still writing. The CRI does not get such an image."""
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import hashlib
+import itertools
 import json
 import os
 import shlex
@@ -16,7 +17,7 @@ from unittest import mock
 from sextant.foundation.errors import SextantError
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerfile_builders import build_dockerfile
+from sextant.images.building.dockerfile_builders import build_dockerfile, clear_cache
 from sextant.images.local import load_image
 from sextant.images.oci.layout import write_archive
 from sextant.images.oci.platform import host_platform
@@ -29,6 +30,8 @@ from tests.support.docker.images import COMMANDS, IMAGE, PATH, layer_of
 
 Builder = Callable[[Case, Path], Facts | str]
 """Builds a case in its context, and returns the image's facts or the error."""
+CASES_PER_STORAGE = 15
+"""Each step of buildah reads all images in its storage."""
 REMEDY = "BuildKit"
 """Each deliberate refusal of buildah's path names this."""
 
@@ -58,7 +61,10 @@ async def build_with_buildah(cache: BuildCache, case: Case, context: Path) -> Fa
         return facts_from(config, [image.content.read(layer.digest) for layer in manifest.layers])
 
 
-async def store_base(cache: BuildCache, archive: Path) -> None:
+async def start_afresh(cache: BuildCache, archive: Path) -> None:
+    """Leave only the base image in the cache."""
+    async with cache.locked():
+        await clear_cache(cache)
     write_archive(archive, [layer_of(IMAGE)], name=IMAGE, config={"Env": [PATH], "Cmd": COMMANDS[IMAGE]})
     async with cache.locked(is_shared=True):
         cache.remember_image(f"pulled docker.io/library/{IMAGE}", load_image(archive, cache.content))
@@ -69,8 +75,14 @@ def buildah() -> Iterator[Builder]:
     """Build as ``sextant compose``, ``dev`` and ``image build`` do, which needs no cluster."""
     with tempfile.TemporaryDirectory(prefix="buildah-") as name, mock.patch.dict(os.environ, SEXTANT_BUILDER="buildah"):
         cache = BuildCache(Path(name, "cache"), Path(name, "runtime"), Access(), lambda _line: None)
-        asyncio.run(store_base(cache, Path(name, "base.tar")))
-        yield lambda case, context: asyncio.run(build_with_buildah(cache, case, context))
+        numbers = itertools.count()
+
+        def build(case: Case, context: Path) -> Facts | str:
+            if next(numbers) % CASES_PER_STORAGE == 0:
+                asyncio.run(start_afresh(cache, Path(name, "base.tar")))
+            return asyncio.run(build_with_buildah(cache, case, context))
+
+        yield build
 
 
 @contextlib.contextmanager

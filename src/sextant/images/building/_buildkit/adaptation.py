@@ -89,7 +89,7 @@ class Adaptation:
         for path, content in self.files.items():
             mounts.append(self._secret(f"sextant-file{path}", content) | {"target": path, "mode": "0444"})
         for name, value in self.variables.items():
-            if name not in scope.variables:
+            if not _is_set(name, scope):
                 mounts.append(self._secret(f"sextant-variable/{name}", os.fsencode(value)) | {"env": name})
         flags = "".join(" --mount=" + ",".join(f"{key}={value}" for key, value in mount.items()) for mount in mounts)
         self.added_flags.add(flags)
@@ -104,6 +104,12 @@ class Adaptation:
 def context_name(image: str) -> str:
     """Return the name of the context that BuildKit takes in place of an image: its familiar name."""
     return re.sub(r"^((index\.)?docker\.io/)?(library/(?!.*/))?|:latest$", "", image)
+
+
+def _is_set(name: str, scope: Scope) -> bool:
+    """Whether the Dockerfile gives a variable a value. ``ARG NAME`` and ``ENV NAME=$NAME`` may leave it empty."""
+    is_argument = any(step.keyword == "ARG" and name in step.arguments.split() for step, _ in scope.earlier)
+    return bool(scope.variables.get(name)) or (name in scope.variables and not is_argument)
 
 
 def _environment_of(image: LocalImage) -> dict[str, str]:

@@ -11,9 +11,10 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.runtime._containerd.execution.bundles import Bundles
 from sextant.runtime._containerd.execution.handlers import find_handler
 from sextant.runtime._containerd.execution.process import RUNNING, Process
-from sextant.runtime._containerd.execution.specs import has_own_pid_namespace, root_group
+from sextant.runtime._containerd.execution.specs import deny_raw_sockets_on_host, has_own_pid_namespace, root_group
 from sextant.runtime._containerd.execution.task import Task
 from sextant.runtime._containerd.mounting import mount_all
+from sextant.runtime._containerd.protocol import STEP_RUNTIME
 from sextant.runtime.errors import NotFoundError
 from sextant.runtime.monitor.process import write_whole
 
@@ -29,10 +30,13 @@ class ClientTask(Task):
         handler = find_handler(bundles.daemon, record["runtime"], options, namespace, bundles.path(namespace, id_))
         super().__init__(bundles, namespace, id_, handler)
         self.cgroup = record.get("cgroup", "")
+        self._is_build_step = record["runtime"] == STEP_RUNTIME
         self._io_owner = (options.get("ioUid", 0), options.get("ioGid", 0))
 
     async def create(self, spec: JSONObject, request: JSONMapping) -> None:
         """Create the init process, which then waits for ``start``. After a failure, ``remove`` cleans up."""
+        if self._is_build_step:
+            deny_raw_sockets_on_host(spec)
         await self._make_bundle(spec, request)
         monitor = await self.init.start_monitor(self._bundles.launcher)
         cgroups = self._context.cgroups

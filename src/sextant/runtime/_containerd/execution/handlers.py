@@ -8,7 +8,7 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.programs import find_program
 from sextant.runtime._containerd.daemon import Daemon
 from sextant.runtime._containerd.execution.specs import pack_spec
-from sextant.runtime._containerd.protocol import pack, unpack
+from sextant.runtime._containerd.protocol import STEP_RUNTIME, pack, unpack
 from sextant.runtime.errors import InvalidArgumentError, UnimplementedError
 from sextant.runtime.tasks.runc import Runc
 
@@ -27,7 +27,7 @@ def runc_options(packed: JSONMapping | None) -> JSONObject:
 def find_handler(daemon: Daemon, runtime: str, options: JSONMapping, namespace: str, bundle: Path) -> Runc:
     """Return the ``runtime`` plug-in of that name, which keeps its state in ``bundle`` unless the options say where."""
     handlers = {name: one for name, one in daemon.plugins("runtime").items() if one.is_native}
-    handler: Runc | None = handlers.get("runc" if runtime == RUNC else runtime)
+    handler: Runc | None = handlers.get("runc" if runtime in (RUNC, STEP_RUNTIME) else runtime)
     if handler is None:
         raise UnimplementedError(f"runtime {quote(runtime)} (valid values: {', '.join([RUNC, *handlers])})")
     wanted = options.get("binaryName", handler.binary)

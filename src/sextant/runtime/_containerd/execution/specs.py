@@ -29,6 +29,15 @@ def has_own_pid_namespace(spec: JSONMapping) -> bool:
     return any(one.get("type") == "pid" and not one.get("path") for one in namespaces)
 
 
+def deny_raw_sockets_on_host(spec: JSONObject) -> None:
+    """Keep a container without a network namespace from reading or forging the node's packets."""
+    namespaces = (spec.get("linux") or {}).get("namespaces") or ()
+    if not any(one.get("type") == "network" for one in namespaces):
+        sets = (spec.get("process") or {}).get("capabilities") or {}
+        for kind, names in sets.items():
+            sets[kind] = [name for name in names if name != "CAP_NET_RAW"]
+
+
 def root_group(spec: JSONMapping) -> int:
     """Return the host's id of the container's group 0."""
     mappings = (spec.get("linux") or {}).get("gidMappings") or ()
