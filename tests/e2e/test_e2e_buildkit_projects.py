@@ -5,7 +5,9 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -27,8 +29,11 @@ BUILDKIT_STEP = re.compile(r"#\d+ \[.*\d/\d\] ")
 def engine(request):
     if request.param == "rootless" and (reason := why_not_rootless()):
         pytest.skip(reason)
-    with buildkit_engine(is_rootless=request.param == "rootless") as started:
-        yield started
+    # Below such a data directory, the path of an SSH mount's socket would be too long.
+    with tempfile.TemporaryDirectory(prefix="a-long-name-") as parent, mock.patch("tempfile.tempdir", parent):
+        Path(parent).chmod(0o755)
+        with buildkit_engine(is_rootless=request.param == "rootless") as started:
+            yield started
 
 
 def attempt(engine: Engine, folder: Path, line: str, **variables: str) -> Result:

@@ -17,6 +17,7 @@ from sextant._docker.daemon import Daemon
 from sextant.foundation._waiting import Patience
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.programs import started_program
+from sextant.images.building._secrets import short_path
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.limits import ClientLimits, H2Limits
 
@@ -60,16 +61,17 @@ async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> Asyn
     await asyncio.to_thread(_prepare, daemon, settings)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN_VARIABLES)}
     launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
-    starting = started_program(
-        *(*launcher, program, "--config", str(paths.settings)),
-        own_group=True,
-        limit=_LINE_BYTES,
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        env=environment | {"TMPDIR": str(paths.temporary)},
-    )
     async with AsyncExitStack() as stack:
+        temporary = stack.enter_context(short_path(paths.temporary))  # it has the sockets of SSH mounts
+        starting = started_program(
+            *(*launcher, program, "--config", str(paths.settings)),
+            own_group=True,
+            limit=_LINE_BYTES,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+            env=environment | {"TMPDIR": str(temporary)},
+        )
         child = await stack.enter_async_context(starting)
         assert child.stdout is not None
         output = asyncio.create_task(_log_output(child.stdout), name="buildkitd's output")

@@ -92,7 +92,7 @@ def with_variables(run: Instruction, mounts: Sequence[Mapping[str, str]], shell:
 
 @contextlib.contextmanager
 def short_path(directory: Path) -> Iterator[Path]:
-    """Yield a link to ``directory`` under which the path of buildah's SSH socket fits into a socket address."""
+    """Yield a link to ``directory`` under which the path of a builder's SSH socket fits into a socket address."""
     with work_directory(Path("/tmp")) as parent:  # noqa: S108 - a new private folder; $TMPDIR may be too long itself
         link = Path(parent, "tmp")
         link.symlink_to(directory.absolute())
