@@ -1,12 +1,17 @@
 """Where buildah alone would give another image than BuildKit: variables, named contexts, locks and settings."""
 
+import asyncio
 import os
+import sys
 import tarfile
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.images.building import context as classic
+from sextant._docker.images.building import session
 from sextant._project.builds.building import BuildOptions, parse_dockerfile
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import read_project
@@ -201,3 +206,13 @@ WORKDIR /c
 )
 def test_a_working_directory_that_buildah_gets_right_adds_no_step(tmp_path, steps):
     assert adapted(tmp_path, f"FROM a\n{steps}") == steps.split("\n")
+
+
+async def test_the_classic_api_gives_buildah_the_nodes_runc(monkeypatch):
+    monkeypatch.delenv("BUILDAH_RUNTIME", raising=False)
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start := AsyncMock(side_effect=OSError("not started")))
+    daemon = SimpleNamespace(context=SimpleNamespace(config=SimpleNamespace(runc=sys.executable)))
+    with pytest.raises(OSError, match="not started"):
+        async with session._worker(daemon):
+            pass
+    assert start.call_args.kwargs["env"]["BUILDAH_RUNTIME"] == sys.executable
