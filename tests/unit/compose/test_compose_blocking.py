@@ -9,6 +9,7 @@ import pytest
 
 from sextant._compose.errors import RefusalError
 from sextant._compose.settings import Settings
+from sextant._compose.signals import handling
 from sextant._compose.threads import Background
 from sextant._compose.workloads.blocking import BlockingSession, Feed
 from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
@@ -78,3 +79,21 @@ def test_a_deployment_learns_how_its_start_has_ended(cluster):
     with pytest.raises(RefusalError, match="unhealthy"):
         bad.resume(RefusalError("unhealthy"))
     assert steps == ["holds the rest"]
+
+
+@pytest.mark.timeout(20)
+def test_a_signal_handler_may_make_a_call_while_the_main_thread_begins_one(cluster, monkeypatch):
+    schedule, results = cluster._loop.call_soon_threadsafe, []
+
+    async def echo(text):
+        return text
+
+    def schedule_after_a_signal(*arguments):
+        monkeypatch.undo()
+        signal.raise_signal(signal.SIGUSR1)
+        schedule(*arguments)
+
+    monkeypatch.setattr(cluster._loop, "call_soon_threadsafe", schedule_after_a_signal)
+    with handling([signal.SIGUSR1], lambda _: results.append(cluster.call(echo("forwarded")))):
+        results.append(cluster.call(echo("own")))
+    assert results == ["forwarded", "own"]

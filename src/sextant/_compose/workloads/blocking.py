@@ -27,7 +27,7 @@ class BlockingSession:
         self.session = session
         self._tasks: set[asyncio.Task[Any]] = set()
         self._is_closing = False
-        self._closing = threading.Lock()
+        self._closing = threading.RLock()  # a signal handler may make a call while its thread begins one
         self._stop = asyncio.Event()
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._loop = self._runner.get_loop()
