@@ -7,8 +7,10 @@ from datetime import UTC, datetime
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import Event
 from sextant._compose.workloads.session import Container, Session, containers_of
-from sextant.api._projects import Health
+from sextant.api._projects import Health, replica_of
 from sextant.apimachinery import meta
+from sextant.client.lookup import find
+from sextant.client.resources import PODS
 
 
 async def follow_events(session: Session, publish: Callable[[Event], None]) -> None:
@@ -25,15 +27,18 @@ async def follow_events(session: Session, publish: Callable[[Event], None]) -> N
 
 
 async def wait_for_exit(session: Session, container: Container) -> int:
-    """Return the exit code of a container's present run, once that has ended."""
-    uid = meta.uid(container.replica.pod)
+    """Return the exit code of a container's present run, or of the next if it is restarting, once that has ended."""
+    listed = container.replica.pod
     async with aclosing(session.changes()) as changes:
         async for _ in changes:
-            containers = [*containers_of(await session.all_services()), *await session.one_offs()]
-            if not (present := next((one for one in containers if meta.uid(one.replica.pod) == uid), None)):
+            # Not through `one_offs`, which deletes the pod of a `run --rm` that has ended.
+            pod = await find(session.client, PODS, meta.name(listed), meta.namespace(listed))
+            if not pod or meta.uid(pod) != meta.uid(listed):
                 break
-            if (code := present.exit_codes.get(container.id)) is not None:
-                return code
+            present = container._replace(replica=replica_of(pod, container.name))
+            for run, code in present.exit_codes.items():
+                if run not in container.exit_codes:
+                    return code
     raise RefusalError(f"{container.name} was removed before its exit code was seen")
 
 
