@@ -171,7 +171,7 @@ class AttachedUp(Generic[C]):
         self._follower.close()
 
     def _kill(self) -> None:
-        containers = self._backend.containers(self._own)
+        containers = [one for one in self._backend.containers() if one.service in self._own]
         self._backend.kill(containers, "SIGKILL")
         self._backend.project.output.report(containers, "Killed")
 

@@ -1,7 +1,7 @@
 """``up``, and ``create``, ``scale`` and ``watch``, which are parts of it."""
 
 import contextlib
-import time
+import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -23,9 +23,11 @@ from sextant._compose.flags import (
     refuse_flags_that_need_a_file,
 )
 from sextant._compose.limits import Limit
+from sextant._compose.output import Output
 from sextant._compose.overrides import scaled
 from sextant._compose.printer import Printer
 from sextant._compose.settings import Command, Settings
+from sextant._compose.steps.selecting import chosen_services
 from sextant._compose.steps.starting import Starter
 from sextant._compose.steps.stopping import stop_services
 from sextant._compose.threads import Background
@@ -114,29 +116,51 @@ def _watch_attached(backend: Backend[C], options: UpOptions) -> None:
 
     printer = options.printer(project)
     follow = partial(backend.follow, printer, is_shown, is_shown)
-    Background(partial(_print_endlessly, follow(), follow))
+    has_ended = threading.Event()
+    Background(partial(_print_until, has_ended, follow(), follow, project.output))
     try:
         backend.watch(options, printer, starts=True, keeps_dependencies=False)
     except KeyboardInterrupt:
         if not options.is_dev:
-            project.output.event("Compose", "Stopping", "Gracefully Stopping...")
-            own = [service for service in backend.services() if project.is_chosen(service.name, options.services)]
-            running = [service for service in own if any(one.is_active for one in service.containers)]
-            stop_services(backend, running, options.timeout)
+            _stop_after_watching(backend, options)
         raise
+    finally:
+        has_ended.set()
 
 
-def _print_endlessly(first: Follower[C], follow_again: Callable[[], Follower[C]]) -> None:
-    """Print also after all containers have ended, and after the cluster has restarted."""
+def _stop_after_watching(backend: Backend[C], options: UpOptions) -> None:
+    """Stop the named services, also those whose start is under way. Another interruption kills them."""
+    project = backend.project
+    project.output.event("Compose", "Stopping", "Gracefully Stopping... press Ctrl+C again to force")
+    own = chosen_services(backend, options.services)
+    unfinished = [service for service in own if any(one.state != "exited" for one in service.containers)]
+    try:
+        stop_services(backend, unfinished, options.timeout)
+    except KeyboardInterrupt:
+        running = [one for one in backend.containers() if project.is_chosen(one.service, options.services)]
+        backend.kill(running, "SIGKILL")
+        project.output.report(running, "Killed")
+
+
+def _print_until(
+    has_ended: threading.Event, first: Follower[C], follow_again: Callable[[], Follower[C]], output: Output
+) -> None:
+    """Print the containers' output until the command ends, also after they have exited or the cluster has restarted."""
     from sextant.wire.http.messages import TransportError
 
     follower: Follower[C] | None = first
-    while True:
-        with contextlib.suppress(NoEngineError, TransportError, ConnectionError):
-            for _ in (follower or follow_again()).exits(is_endless=True):
-                pass
+    last_failure = ""
+    while not has_ended.is_set():
+        try:
+            with contextlib.suppress(NoEngineError, TransportError, ConnectionError):  # the cluster is stopped
+                for _ in (follower or follow_again()).exits(is_endless=True):
+                    pass
+        except Exception as error:  # noqa: BLE001 - no thread waits for this one
+            if str(error) != last_failure and not has_ended.is_set():
+                output.warn(f"some of the services' output may be missing: {error}")
+            last_failure = str(error)
         follower = None
-        time.sleep(_RECONNECT_SECONDS)
+        has_ended.wait(_RECONNECT_SECONDS)
 
 
 @dataclass(frozen=True, kw_only=True)

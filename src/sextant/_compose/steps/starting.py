@@ -111,6 +111,8 @@ class Starter(Generic[C]):
     def _receive(self, changes: Iterator[None]) -> None:
         try:
             for _ in changes:
+                if self._cancellation:
+                    return
                 self._wake()
         except Exception as error:  # noqa: BLE001 - the waiting threads raise it
             self.cancel(str(error))
