@@ -510,6 +510,21 @@ def test_the_verbs_work_on_manifests(compose):
     assert compose.states() == {}
 
 
+def test_an_attached_up_of_manifests_prints_from_the_first_line_and_has_a_jobs_exit_code(compose):
+    pod = {"containers": [{"name": "main", "image": IMAGE, "command": ["echo", "at once"]}], "restartPolicy": "Never"}
+    (compose.folder / "k8s").mkdir()
+    spec = json.dumps({"template": {"spec": pod}})
+    manifest = f"apiVersion: batch/v1\nkind: Job\nmetadata: {{name: task}}\nspec: {spec}\n"
+    (compose.folder / "k8s/task.yaml").write_text(manifest)
+    assert "| at once" in compose("up --exit-code-from task").out
+
+
+def test_wait_has_the_exit_code_of_a_detached_run_with_rm(compose, form):
+    compose.define(task=service("sleep 15; exit 7"))
+    compose("run -d --rm task")
+    assert "exited with status code 7" in compose("wait task", code=7).out
+
+
 def test_the_verbs_find_what_dev_has_deployed_and_keep_its_data(compose):
     db = service("exec httpd -f -h /data", volumes=["data:/data"], ports=["5085:80"])
     compose.define(top={"volumes": {"data": {}}}, my_db=db, web=service(depends_on=["my_db"]))

@@ -7,8 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sextant._compose.backend import AnonymousVolumes, History, Service
+from sextant._compose.definition import Definition, load_definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.formatting import CONTAINER_HEADERS
+from sextant._compose.overrides import scaled
 from sextant._compose.printer import Printer
 from sextant._compose.requests import Copy, Event, Image, Process, Run, TakeDown, Usage
 from sextant._compose.steps.starting import Starter
@@ -18,6 +20,7 @@ from sextant._compose.workloads.blocking import BlockingSession, Feed
 from sextant._compose.workloads.lifecycle import WorkloadLifecycle, kill_services
 from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
 from sextant._compose.workloads.session import Container, containers_of
+from sextant._project.errors import DevError
 from sextant.api._projects import ProjectService, State
 from sextant.foundation.jsonio import JSONObject
 
@@ -42,6 +45,10 @@ class WorkloadBackend(WorkloadLifecycle):
         super().__init__(cluster)
         self._hand_over = hand_over
         self._inherited = inherited
+        self._inherited_by_profile: list[str] = []
+        """The inherited services whose profiles the command line does not activate."""
+        self._own_runs: set[str] = set()
+        """The runtime's ids of the containers that ``create`` has started itself."""
         self._has_left_files = False
         """Whether files of the services that were last removed may be left on a node."""
 
@@ -102,6 +109,7 @@ class WorkloadBackend(WorkloadLifecycle):
             history,
             is_starting=lambda: self._pending is not None,
             replaced=self._pending.replaced if self._pending else (),
+            own_runs=self._own_runs,
         )
 
     def wait(self, container: Container) -> int:
@@ -150,7 +158,8 @@ class WorkloadBackend(WorkloadLifecycle):
 
         names = self._begin_creation(creation)
         if self.project.definition:
-            self.call(deploying.watch(self.project, names, creation, self._hand_over, start))
+            define = partial(self._read_files, creation)
+            self.call(deploying.watch(self.project, define, names, creation, self._hand_over, start))
         else:
             self.call(deploying.deploy_folder(self.project, creation, watches=True))
 
@@ -160,11 +169,22 @@ class WorkloadBackend(WorkloadLifecycle):
             handle_orphans(self, None, has_flag=creation.remove_orphans)
             return []
         names = creation.chosen(definition)
-        inherited = [name for name in self._inherited if name in definition.services]
+        inherited = [name for name in self._inherited if definition.has(name)]
+        self._inherited_by_profile = [name for name in inherited if name not in definition.services]
+        if self._inherited_by_profile:
+            definition = self.project.definition = self._read_files(creation)
         if definition.separator != "-" and not creation.one_off:
             self.project.output.warn("--compatibility does not rename the containers of Kubernetes workloads")
         handle_orphans(self, creation.timeout, has_flag=creation.remove_orphans)
         return list(dict.fromkeys([*names, *definition.with_dependencies(inherited)]))
+
+    def _read_files(self, creation: "Creation") -> Definition:
+        """Read the Compose files again, with the profiles of the named and the inherited services active."""
+        definition = load_definition(self.project.choice, [*creation.services, *self._inherited_by_profile])
+        if not definition:
+            raise DevError(NO_FILE)
+        definition.require_complete([*(creation.services or definition.services), *self._inherited_by_profile])
+        return scaled(definition, creation.scale)
 
     def _keep(
         self, running: Sequence[ProjectService], existing: Mapping[str, ProjectService], creation: "Creation"
@@ -186,8 +206,10 @@ class WorkloadBackend(WorkloadLifecycle):
         """Deploy a project without a Compose file. That also starts it, in the order of its manifests."""
         from sextant._compose.workloads.deploying import deploy_folder
 
+        earlier_runs = {one.id for one in self.containers(all=True)}
         self.call(deploy_folder(self.project, creation, watches=False))
         self._note_change()
+        self._own_runs = {one.id for one in self.containers(all=True)} - earlier_runs
         if creation.one_off:
             self.call(self.project.require([creation.one_off]))
             self._one_off_objects = [self.call(self._require(creation.one_off)).workload]

@@ -3,14 +3,13 @@
 A Compose project goes through ``ServicePipeline``. Any other is deployed whole, as by ``dev --once``.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable
 from dataclasses import replace
 
 from sextant._compose.creation import Creation
-from sextant._compose.definition import Definition, load_definition
-from sextant._compose.errors import NO_FILE, RefusalError
+from sextant._compose.definition import Definition
+from sextant._compose.errors import RefusalError
 from sextant._compose.options import ServiceOptions
-from sextant._compose.overrides import scaled
 from sextant._compose.workloads.pending import Start
 from sextant._compose.workloads.pipeline import ServicePipeline
 from sextant._compose.workloads.placing import placed
@@ -18,7 +17,6 @@ from sextant._compose.workloads.pulling import pull_needed
 from sextant._compose.workloads.reading import folder_options, read_folder, service_options
 from sextant._compose.workloads.session import Session
 from sextant._project.deploying.target import Target
-from sextant._project.errors import DevError
 from sextant._project.pipeline.base import HandOver
 from sextant._project.workloads.required_mounts import require_mounts_of_existing
 from sextant.client._projects import start_service
@@ -44,11 +42,14 @@ async def deploy(
 
 
 async def watch(
-    session: Session, names: list[str], creation: Creation, hand_over: HandOver | None, start: Start
+    session: Session,
+    define: Callable[[], Definition],
+    names: list[str],
+    creation: Creation,
+    hand_over: HandOver | None,
+    start: Start,
 ) -> None:
-    def define() -> Definition:
-        return scaled(_reload(session, creation.services), creation.scale)
-
+    """Deploy the services ``names`` whenever their files change. ``define`` reads the Compose files again."""
     assert session.settings.dev is not None, "the command line supplies it"
     await _prepare(session, define(), names, creation)
     options = replace(service_options(session, define, names), may_sync=True)
@@ -74,13 +75,6 @@ async def deploy_folder(session: Session, creation: Creation, *, watches: bool) 
             if service.workload["kind"] != "Job":
                 await start_service(session.client, service)
         await session.settings.dev.deploy_folder(options, target, session.client, cache)
-
-
-def _reload(session: Session, services: Collection[str]) -> Definition:
-    if definition := load_definition(session.choice, services):
-        definition.require_complete(services)
-        return definition
-    raise DevError(NO_FILE)
 
 
 async def _prepare(session: Session, definition: Definition, names: list[str], creation: Creation) -> None:

@@ -69,7 +69,8 @@ class PodFollower:
     that had ended, begins the others at their end, and keeps standard error apart.
 
     While ``is_starting``, more runs are to come. The services that are ``replaced`` meanwhile have their present
-    containers stopped by the command itself, which is no exit that counts.
+    containers stopped by the command itself, which is no exit that counts. The ``own_runs`` are those that the command
+    has started before it could attach. They are printed from their first line, and their exits count.
     """
 
     def __init__(
@@ -82,11 +83,12 @@ class PodFollower:
         *,
         is_starting: Callable[[], bool],
         replaced: Collection[str],
+        own_runs: Collection[str],
     ) -> None:
         self._session, self._printer, self._history = cluster.session, printer, history
         self._is_watched, self._is_shown, self._is_starting = is_watched, is_shown, is_starting
         self._feed = Feed[Exit[Container]](cluster)
-        self._before = cluster.call(self._containers())
+        self._before = [one for one in cluster.call(self._containers()) if one.id not in own_runs]
         self._first_runs = {one.id for one in self._before}
         self._ended = {"", *(one.id for one in self._before if one.replica.state is not State.RUNNING)}
         self._leaving = {one.id for one in self._before if one.service in replaced}
