@@ -13,14 +13,14 @@ from sextant.cluster.settings import load_settings
 def locate(
     project: Project, cluster: BlockingSession, services: Collection[str], *, creates: bool, wakes: bool
 ) -> bool:
-    """Fill in the project and the session, start the cluster as ``Session.open`` does, and say if it has containers.
+    """Fill in the project and the session, and start the cluster as ``Session.open`` does.
 
-    That is also the answer if a command that ``creates`` is about to give it some.
+    Return whether the project has containers, or is about to get some from a command that ``creates``.
     """
     has_engine, has_workloads = cluster.call(_look_up(project, cluster.session, services, creates=creates, wakes=wakes))
     if project.former_folder:
         project.output.progress(f"note: this is taken for the project that was in {project.former_folder}")
-    return has_engine and _belongs_on_engine(project, services, creates=creates, has_workloads=has_workloads)
+    return has_engine and _belongs_on_engine(project, cluster, services, creates=creates, has_workloads=has_workloads)
 
 
 async def _look_up(
@@ -60,7 +60,9 @@ async def _finds_engine(session: Session, *, is_starting: bool) -> bool:
     return True
 
 
-def _belongs_on_engine(project: Project, services: Collection[str], *, creates: bool, has_workloads: bool) -> bool:
+def _belongs_on_engine(
+    project: Project, cluster: BlockingSession, services: Collection[str], *, creates: bool, has_workloads: bool
+) -> bool:
     if known := sorted({one.service for one in project.containers(all=True, one_offs=True)}):
         if not project.definition and creates:
             raise RefusalError(NO_FILE)
@@ -71,6 +73,6 @@ def _belongs_on_engine(project: Project, services: Collection[str], *, creates: 
         return not (creates or has_workloads) and bool(project.networks() or project.volumes())
     if not creates:
         return not has_workloads
-    from sextant._compose.convergence.form import uses_workloads
+    from sextant._compose.form import uses_workloads
 
-    return not uses_workloads(project, has_workloads=has_workloads)
+    return not cluster.call(uses_workloads(cluster.session, has_workloads=has_workloads))
