@@ -1,1 +1,1 @@
-"""``sextant compose``: Docker Compose's commands, on the engine's containers or on the workloads of ``dev``."""
+"""``sextant compose``: Docker Compose's commands, on the engine's containers or on Kubernetes workloads."""

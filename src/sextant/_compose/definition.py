@@ -1,4 +1,4 @@
-"""What a command line's Compose files define, found as Compose finds them. This imports little of ``dev``."""
+"""What a command line's Compose files define, found as Compose finds them."""
 
 import os
 from collections.abc import Collection, Iterable, Sequence

@@ -56,7 +56,7 @@ class Output:
         show(f"warning: {text}", err=True)
 
     def progress(self, line: str) -> None:
-        """Print a line of ``dev``'s machinery, most of which are the output of builds."""
+        """Print a line of a build or deployment. Warnings and errors are printed even if those are to be quiet."""
         if line.startswith(("warning: ", "error: ")) or (self.shows_builds and not self.is_quiet):
             show(line, err=True)
 

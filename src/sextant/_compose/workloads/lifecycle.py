@@ -167,7 +167,7 @@ class WorkloadLifecycle:
 
     async def _stop(self, service: Service[Container], grace_seconds: int | None) -> None:
         session = self.project
-        if service.is_one_off:  # it runs only once, so it is stopped only to be removed
+        if service.is_one_off:  # its pod cannot run again, so deleting the pod is its stop
             await session.end_one_off(service.containers[0], grace_seconds)
             return
         workloads = await self.workloads([service.name])

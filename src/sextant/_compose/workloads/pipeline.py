@@ -109,9 +109,8 @@ class ServicePipeline(ProjectPipeline):
 
     async def _annotate(self, workload: JSONObject) -> None:
         definition, key, template = self._define(), _key(workload), workload["spec"]["template"]
-        if definition.services[key].get("healthcheck", {}).keys() & {"start_interval", "start_period"} == {
-            "start_interval"
-        }:
+        check = definition.services[key].get("healthcheck", {})
+        if "start_interval" in check and "start_period" not in check:
             raise DevError(f"service {key}: healthcheck.start_interval requires healthcheck.start_period to be set")
         request = {"image": {"image": definition.node_image(key)}}
         status = await NodeImageStore(self.target.layout).call("ImageStatus", request)

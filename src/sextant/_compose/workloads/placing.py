@@ -1,4 +1,4 @@
-"""Places a session's project as ``dev`` does."""
+"""Gives a session's project its namespace and record before a build or a deployment."""
 
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,4 +1,4 @@
-"""Lets the blocking verbs use the API server."""
+"""Lets the backend of containers use the API server, through a session that lasts for one call."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
