@@ -40,6 +40,8 @@ REFUSED = {
     "IOMaximumBandwidth": "only Windows has it",
 }
 """The fields that may have only their zero value, with the reason."""
+_CGROUP_OF_BUILDX = "/docker/buildx"
+"""Where buildx puts its builders unasked. Nobody has chosen it, so it counts as no ``CgroupParent``."""
 
 
 class _Healthcheck(Body, omit_defaults=True):
@@ -214,6 +216,8 @@ def read_config(document: object) -> JSONObject:
 def read_host_config(document: object) -> JSONObject:
     """Return a ``HostConfig`` with all of its fields. One that cannot be honoured is refused."""
     host_config = dict(msgspec.to_builtins(convert(document, _HostConfig)))
+    if host_config["CgroupParent"] == _CGROUP_OF_BUILDX:
+        host_config["CgroupParent"] = ""
     for key, reason in REFUSED.items():
         if host_config[key]:
             raise InvalidParameterError(f"HostConfig.{key} is not supported by Sextant: {reason}")

@@ -5,6 +5,7 @@ The node's process listens on the machine and relays each connection, which work
 
 import asyncio
 import errno
+import logging
 import socket
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
@@ -22,6 +23,9 @@ from sextant.node.net._machine_network import MachineNetwork
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, local_socket
 from sextant.wire._lent_ports import LENDABLE_PORTS, is_own
 
+logger = logging.getLogger("sextant.docker")
+_IPV6_LOOPBACK = "::1"
+
 
 @dataclass(slots=True)
 class Listener:
@@ -31,6 +35,8 @@ class Listener:
     port: int
     system_port: int = 0
     resources: AsyncExitStack = field(default_factory=AsyncExitStack)
+    on_ipv6: "Listener | None" = None
+    """The same port on ``::1``, which a binding without an address gets while no other asks for it."""
 
 
 class _ForwarderOfOthers(PortForwarder):
@@ -76,10 +82,26 @@ class Listeners:
             await self._forward(listener, await self._machine.open_socket(kind), host_ip, target, rights)
             if self._machine.is_separate and kind == "tcp4" and host_ip in (LOOPBACK, EVERY_ADDRESS):
                 await self._mirror(listener, target, rights)
+            if not binding.host_ip:
+                await self._add_ipv6_loopback(listener, target, rights)
         except BaseException:
             await listener.resources.aclose()
             raise
         return listener
+
+    async def _add_ipv6_loopback(self, listener: Listener, target: Address, rights: PortRights) -> None:
+        """Answer the clients that resolve ``localhost`` only to ``::1``. The port works without that."""
+        twin = Listener(listener.binding._replace(host_ip=_IPV6_LOOPBACK), listener.port)
+        listener.resources.push_async_callback(twin.resources.aclose)
+        try:
+            rights.access(twin.binding, twin.port)
+            sock = await self._machine.open_socket(f"{twin.binding.protocol}6")
+            await self._forward(twin, sock, _IPV6_LOOPBACK, target, rights)
+        except OSError as error:
+            level = logging.WARNING if error.errno == errno.EADDRINUSE else logging.DEBUG  # as without IPv6
+            logger.log(level, "the container %s does not get [::1]:%d: %s", rights.container.name, twin.port, error)
+        else:
+            listener.on_ipv6 = twin
 
     async def _mirror(self, listener: Listener, target: Address, rights: PortRights) -> None:
         """Listen on the node's own loopback too, where the engine looks for a registry at ``localhost``."""

@@ -140,8 +140,11 @@ def _require_supported(request: NetworkRequest) -> None:
     for driver, supported in ((request.driver, "bridge"), (request.ipam.driver, "default")):
         if driver not in ("", supported):
             raise NotFoundError(f'plugin "{driver}" not found: Sextant has only the driver "{supported}"')
+    if request.enable_ipv6:  # after these first words of Docker's, kind asks again without IPv6
+        raise InvalidParameterError(
+            f"Cannot read IPv6 setup for bridge {request.name}: Sextant does not support networks with EnableIPv6"
+        )
     is_asked = {
-        "EnableIPv6": request.enable_ipv6,
         "Ingress": request.ingress,
         "ConfigOnly": request.config_only,
         "ConfigFrom": any(request.config_from.values()),

@@ -283,6 +283,9 @@ class Ports:
             if mapping.former and mapping.former.port == port:
                 await mapping.former.resources.aclose()
                 mapping.former = None
+            if mapping.listener.port == port and mapping.listener.on_ipv6 and ":" in binding.host_ip:
+                await mapping.listener.on_ipv6.resources.aclose()
+                mapping.listener.on_ipv6 = None
             if mapping.listener.port == port and mapping.listener.system_port:
                 raise OSError(errno.EADDRINUSE, "address already in use")
         return await self._listeners.open(published.rights, binding, port, published.address)
