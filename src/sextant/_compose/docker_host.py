@@ -17,7 +17,7 @@ def require_this_machine() -> None:
     host = os.environ.get("DOCKER_HOST", "").strip()
     if host and not _is_local(host):
         raise RefusalError(f"DOCKER_HOST names another machine, and {_ONLY_HERE}: unset it for that")
-    folder = _config_folder()
+    folder = config_folder()
     try:
         context = os.environ.get("DOCKER_CONTEXT") or ("" if host else _setting("currentContext"))
         is_local = context in ("", "default") or _is_local(_host_of(folder, context))
@@ -31,24 +31,27 @@ def default_ps_format() -> str:
     try:
         return _setting("psFormat") or "table"
     except (OSError, ValueError, AttributeError) as error:
-        raise RefusalError(f"{_config_folder() / 'config.json'} cannot be read: {error}") from error
+        raise RefusalError(f"{config_folder() / 'config.json'} cannot be read: {error}") from error
 
 
-def _config_folder() -> Path:
+def config_folder() -> Path:
     return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
 def _setting(key: str) -> str:
-    file = _config_folder() / "config.json"
+    file = config_folder() / "config.json"
     data = file.read_bytes() if os.access(file, os.R_OK) else b""
     return str(json.loads(data).get(key) or "") if data.strip() else ""
 
 
 def _host_of(folder: Path, context: str) -> str:
+    return str(json.loads(context_file(folder, context).read_bytes())["Endpoints"]["docker"]["Host"])
+
+
+def context_file(folder: Path, context: str) -> Path:
     import hashlib
 
-    file = folder / "contexts/meta" / hashlib.sha256(context.encode()).hexdigest() / "meta.json"
-    return str(json.loads(file.read_bytes())["Endpoints"]["docker"]["Host"])
+    return folder / "contexts/meta" / hashlib.sha256(context.encode()).hexdigest() / "meta.json"
 
 
 def _is_local(host: str) -> bool:

@@ -1,10 +1,12 @@
 """``docker-host``, the variables of ``test --docker``, and what the link hands to Docker's client."""
 
+import json
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._compose.docker_host import context_file
 from sextant._compose.errors import RefusalError
 from sextant._compose.link import containers, engine, real_client, starting, volumes
 from sextant._docker import access
@@ -126,6 +128,36 @@ def test_docker_host_prints_no_address_that_does_not_answer(monkeypatch, tmp_pat
     result = CliRunner().invoke(cli, ["docker-host"])
     assert (result.exit_code, result.stdout) == (1, "")
     assert message in str(result.exception)
+
+
+@pytest.fixture
+def docker_host(monkeypatch):
+    monkeypatch.setattr(starting, "start_engine", Mock())
+    return lambda *flags: CliRunner().invoke(cli, ["docker-host", *flags])
+
+
+def test_a_context_is_selected_only_on_request_and_keeps_the_other_settings(docker_host, tmp_path, monkeypatch):
+    settings = {"auths": {"example.invalid": {"auth": "YTpi"}}, "currentContext": "desktop"}
+    (kept := tmp_path / "dotfiles.json").write_text(json.dumps(settings))
+    kept.chmod(0o640)
+    (tmp_path / "config.json").symlink_to(kept)
+    host = docker_host().stdout
+    assert (json.loads(kept.read_text()), (tmp_path / "contexts").exists()) == (settings, False)
+    result = docker_host("--use-context")
+    assert (result.stdout, "'docker context use desktop' goes back" in result.stderr) == (host, True)
+    assert json.loads(kept.read_text()) == settings | {"currentContext": "sextant"}
+    assert ((tmp_path / "config.json").is_symlink(), kept.stat().st_mode & 0o777) == (True, 0o640)
+    monkeypatch.setenv("DOCKER_HOST", "unix:///another.sock")
+    assert "DOCKER_HOST overrides the context" in docker_host("--use-context").stderr
+
+
+@pytest.mark.parametrize(("is_context", "text"), [(False, '{"auths": '), (False, "[]"), (True, '{"Name": "sextant"}')])
+def test_a_damaged_file_and_anothers_context_are_left_alone(docker_host, tmp_path, is_context, text):
+    file = context_file(tmp_path, "sextant") if is_context else tmp_path / "config.json"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+    result = docker_host("--use-context")
+    assert (type(result.exception), result.stdout, file.read_text()) == (RefusalError, "", text)
 
 
 def test_docker_host_needs_linux(monkeypatch):
