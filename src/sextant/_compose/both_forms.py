@@ -23,8 +23,8 @@ def workloads_beside_containers(project: Project) -> list[str]:
 
 
 def _ask_api_server(project: Project) -> list[str]:
+    from sextant._compose.cluster.session import Session
     from sextant._compose.convergence.cluster.sessions import in_session
-    from sextant._compose.workloads.session import Session
 
     async def list_workloads(session: Session) -> list[str]:
         return [f"{one.workload['kind'].lower()}/{one.name}" for one in await session.all_services()]

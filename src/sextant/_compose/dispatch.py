@@ -22,9 +22,9 @@ from sextant._compose.settings import Settings
 from sextant._project.errors import DevError
 
 if TYPE_CHECKING:
+    from sextant._compose.cluster.blocking import BlockingSession
+    from sextant._compose.cluster.session import Session
     from sextant._compose.creation import Creation
-    from sextant._compose.workloads.blocking import BlockingSession
-    from sextant._compose.workloads.session import Session
 
 Result = TypeVar("Result")
 
@@ -80,8 +80,8 @@ def open_containers(settings: Settings, services: Collection[str], limit: Limit)
 
 def open_session(settings: Settings) -> "BlockingSession":
     """Return a session with the API server. The caller closes it."""
-    from sextant._compose.workloads.blocking import BlockingSession
-    from sextant._compose.workloads.session import Session
+    from sextant._compose.cluster.blocking import BlockingSession
+    from sextant._compose.cluster.session import Session
 
     require_this_machine()
     return BlockingSession(Session(settings))

@@ -13,11 +13,11 @@ In all cases but the first, a note tells the user the reason.
 import contextlib
 from collections.abc import Mapping
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Place
 from sextant._compose.convergence.cluster.services import labels_of_networks
 from sextant._compose.convergence.cluster.storage import storage_obstacle
-from sextant._compose.workloads.session import Session
 from sextant._project.errors import DevError
 from sextant.api._containers import DROPPED_ANNOTATION
 from sextant.api._projects import PROJECT_LABEL, State

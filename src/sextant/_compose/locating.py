@@ -2,10 +2,10 @@
 
 from collections.abc import Collection
 
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.session import Session
 from sextant._compose.engine.project import Project
 from sextant._compose.errors import NO_FILE, RefusalError
-from sextant._compose.workloads.blocking import BlockingSession
-from sextant._compose.workloads.session import Session
 from sextant._docker.access import NoEngineError, wait_for_engine
 from sextant.cluster.settings import load_settings
 

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from sextant._compose.archives import unpack
+from sextant._compose.cluster.removal import anonymous_claims, named_claims
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.formatting import format_rows
 from sextant._compose.identity import find_record, new_name
-from sextant._compose.workloads.removal import anonymous_claims, named_claims
 from sextant._docker.times import human_duration
 from sextant._project.records import Record
 from sextant.cli._compose.syntax import compose as group

@@ -7,12 +7,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._compose.cluster.session import REMOVED_BY, Session
 from sextant._compose.commands import pull
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads import run
-from sextant._compose.workloads.session import REMOVED_BY, Session
 from sextant._project.errors import DevError
 from sextant.api._projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
 from sextant.cli.main import cli

@@ -26,7 +26,8 @@ HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.multiplexed-str
 SLOW_IMPORTS = (
     "asyncio", "ssl", "hashlib", "http.client", "logging", "msgspec", "tarfile", "subprocess", "traceback",
     "sextant.wire", "sextant.client",
-    "sextant.cluster.settings", "sextant.dev._pipeline", "sextant._compose.workloads", "sextant._compose.convergence",
+    "sextant.cluster.settings", "sextant.dev._pipeline", "sextant._compose.workloads", "sextant._compose.cluster",
+    "sextant._compose.convergence",
 )  # fmt: skip
 
 

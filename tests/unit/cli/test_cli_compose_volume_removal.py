@@ -7,8 +7,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._compose.cluster import removal
 from sextant._compose.link import volumes
-from sextant._compose.workloads import removal, removing
+from sextant._compose.workloads import removing
 from sextant._project.records import Record
 from sextant.foundation.errors import SextantError
 

@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant._compose.cluster.anonymous import DISPOSABLE
 from sextant._compose.errors import RefusalError
 from sextant._compose.link import containers, selecting, system, volumes
-from sextant._compose.workloads.anonymous import DISPOSABLE
 from sextant._project.records import Record
 from sextant._project.workloads.volumes import claimed_volume
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, State
@@ -81,7 +81,7 @@ async def test_rm_takes_no_running_container_and_no_other_replica(monkeypatch, s
     )
     monkeypatch.setattr(volumes, "release_anonymous", AsyncMock())
     monkeypatch.setattr("sextant._compose.workloads.removing.Removal", lambda *_: AsyncMock(has_left_files=False))
-    monkeypatch.setattr("sextant._compose.workloads.removal.Remover.delete_workload", removal := AsyncMock())
+    monkeypatch.setattr("sextant._compose.cluster.removal.Remover.delete_workload", removal := AsyncMock())
     session = AsyncMock(place=("shop", "default"))
     session.services.return_value = [
         Mock(workload={"kind": "Deployment", "metadata": {}, "spec": {"replicas": replicas}})

@@ -7,13 +7,13 @@ import threading
 
 import pytest
 
+from sextant._compose.cluster.blocking import BlockingSession, Feed
+from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.settings import Settings
 from sextant._compose.signals import handling
 from sextant._compose.threads import Background
-from sextant._compose.workloads.blocking import BlockingSession, Feed
 from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
-from sextant._compose.workloads.session import Session
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ def set_aside(monkeypatch):
     [(Need.CREATE, "ContainerBackend"), (Need.START, "ContainerBackend"), (Need.UP, "WorkloadBackend")],
 )
 def test_only_up_ends_a_running_one_off_container(set_aside, tmp_path, monkeypatch, need, form):
-    monkeypatch.setattr("sextant._compose.workloads.session.Session.find", find_nothing)
+    monkeypatch.setattr("sextant._compose.cluster.session.Session.find", find_nothing)
     with dispatch.open_project(Settings(data_dir=tmp_path), (), need) as backend:
         assert (type(backend).__name__, set_aside()) == (form, need is Need.UP)
 

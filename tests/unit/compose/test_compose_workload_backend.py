@@ -9,18 +9,19 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.session import Session
 from sextant._compose.commands import up
 from sextant._compose.commands.attached import AttachedUp
 from sextant._compose.creation import Creation
 from sextant._compose.definition import load_definition
 from sextant._compose.errors import RefusalError
+from sextant._compose.labels import AUTO_REMOVE
 from sextant._compose.settings import Settings
 from sextant._compose.steps.starting import Starter
 from sextant._compose.workloads import deploying, logs
 from sextant._compose.workloads.backend import WorkloadBackend
-from sextant._compose.workloads.blocking import BlockingSession
-from sextant._compose.workloads.one_offs import AUTO_REMOVE, OneOff, one_off_pod
-from sextant._compose.workloads.session import Session
+from sextant._compose.workloads.one_offs import OneOff, one_off_pod
 from sextant._project.records import Record
 from sextant.api._projects import services_of
 from sextant.foundation.clock import SystemClock

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.session import Session
 from sextant._compose.settings import Settings
 from sextant._compose.steps.restarting import restart_services
 from sextant._compose.steps.starting import Starter
 from sextant._compose.workloads import lifecycle
 from sextant._compose.workloads.backend import WorkloadBackend
-from sextant._compose.workloads.blocking import BlockingSession
 from sextant._compose.workloads.pending import PendingStart
-from sextant._compose.workloads.session import Session
 from sextant.api._projects import services_of
 from sextant.foundation.errors import SextantError
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of

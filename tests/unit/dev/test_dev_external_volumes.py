@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._compose.workloads.anonymous import mark_disposable
-from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
-from sextant._compose.workloads.reading import service_options
-from sextant._compose.workloads.removal import Remover
+from sextant._compose.cluster.anonymous import mark_disposable
+from sextant._compose.cluster.reading import service_options
+from sextant._compose.cluster.removal import Remover
+from sextant._compose.cluster.session import Session
+from sextant._compose.labels import ANONYMOUS_VOLUMES
 from sextant._compose.workloads.removing import _remove_volumes
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Release, read_project
 from sextant._project.deploying.applying import Deployer

@@ -3,6 +3,10 @@
 from dataclasses import dataclass, replace
 from typing import Annotated
 
+from sextant._compose.cluster.placing import placed
+from sextant._compose.cluster.pulling import pull_all
+from sextant._compose.cluster.reading import folder_options, read_folder, service_options
+from sextant._compose.cluster.session import Session
 from sextant._compose.commands.images import PushOptions, push
 from sextant._compose.context import assignments
 from sextant._compose.creation import Creation
@@ -12,10 +16,6 @@ from sextant._compose.flags import Flag, Services
 from sextant._compose.options import ServiceOptions
 from sextant._compose.settings import Command, Progress, Settings
 from sextant._compose.workloads.pipeline import ServicePipeline
-from sextant._compose.workloads.placing import placed
-from sextant._compose.workloads.pulling import pull_all
-from sextant._compose.workloads.reading import folder_options, read_folder, service_options
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.building import BuildOptions, parse_dockerfile
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project, Release, read_project

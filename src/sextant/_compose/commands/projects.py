@@ -9,13 +9,13 @@ from typing import Annotated, NamedTuple
 
 from sextant._compose import labels
 from sextant._compose.backend import Container
+from sextant._compose.cluster.session import Session, containers_of
 from sextant._compose.dispatch import run_in_session
 from sextant._compose.engine.project import docker_compose_projects, project_containers
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag, filter_value
 from sextant._compose.formatting import show_lines, table, to_json
 from sextant._compose.settings import Command, Settings
-from sextant._compose.workloads.session import Session, containers_of
 from sextant._project.records import list_records
 
 

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 from typing import Annotated
 
+from sextant._compose.cluster.pulling import try_pulls
+from sextant._compose.cluster.session import Session
 from sextant._compose.definition import Definition
 from sextant._compose.dispatch import run_in_session
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag, NoProgress, Services
 from sextant._compose.settings import Command, Settings
-from sextant._compose.workloads.pulling import try_pulls
-from sextant._compose.workloads.session import Session
 from sextant.images.oci.reference import parse_reference
 
 
@@ -41,7 +41,7 @@ async def _pull(session: Session, options: PullOptions) -> None:
         images = [definition.image(key) for key in keys if not await _is_skipped(session, definition, key, options)]
         builders = {definition.image(key): builder for key in keys if (builder := definition.builder_of(key))}
     else:
-        from sextant._compose.workloads.reading import images_of_manifests
+        from sextant._compose.cluster.reading import images_of_manifests
 
         images, builders = await images_of_manifests(session, options.services), {}
         images = [name for name in images if options.policy != "missing" or not await session.runtime.image_id(name)]

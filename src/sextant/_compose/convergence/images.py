@@ -49,8 +49,8 @@ class Images:
 
     def provide(self) -> None:
         if self._pulls:
+            from sextant._compose.cluster.pulling import pull_all
             from sextant._compose.convergence.cluster.sessions import in_session
-            from sextant._compose.workloads.pulling import pull_all
 
             in_session(pull_all)(self._project, self._pulls)
             self._found.clear()

@@ -43,7 +43,7 @@ def remove_dataless_volumes(project: Project, *, with_tmpfs: bool) -> None:
 
 def remove_volumes_of_docker_compose(project: Project, services: Collection[str]) -> None:
     """Remove the named volumes of ``services``, or of all, that Docker Compose has made and no ``up`` has adopted."""
-    from sextant._compose.workloads.removal import named_claims
+    from sextant._compose.cluster.removal import named_claims
 
     volumes = project.volumes()
     made = {volume["Name"]: volume for volume in volumes if not place_of(volume)}

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.dispatch import run_in_session
 from sextant._compose.settings import Command, Options, Settings
-from sextant._compose.workloads.session import Session
 
 
 def session_command(

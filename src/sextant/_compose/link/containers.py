@@ -8,6 +8,7 @@ from functools import partial
 from typing import Annotated, NamedTuple
 
 from sextant._compose import labels
+from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.commands.listing import NoTrunc, OnlyIds
 from sextant._compose.containers import describing
 from sextant._compose.definition import Choice, load_definition
@@ -22,7 +23,6 @@ from sextant._compose.link.selecting import Filters, Names, choose_owner, for_ea
 from sextant._compose.output import show
 from sextant._compose.workloads.describing import row_of
 from sextant._compose.workloads.lifecycle import save_unkept_files
-from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant._compose.workloads.states import has_started
 from sextant._project.records import Record, list_records, read_record
 from sextant.api._projects import ProjectService, State, wanted_replicas
@@ -173,8 +173,8 @@ def _or_in_engine(
 
 
 async def _remove(session: Session, options: RemoveOptions, name: str) -> None:
+    from sextant._compose.cluster.removal import Remover
     from sextant._compose.link.volumes import release_anonymous
-    from sextant._compose.workloads.removal import Remover
     from sextant._compose.workloads.removing import FILES_LEFT, Removal
 
     container = await open_container(session, name)

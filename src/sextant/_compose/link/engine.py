@@ -4,8 +4,8 @@ import json
 import os
 from typing import Any
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.engine.project import place_of
-from sextant._compose.workloads.session import Session
 from sextant._docker.access import EngineError, call_engine
 from sextant.api._projects import PROJECT_LABEL
 from sextant.foundation.jsonio import JSONObject

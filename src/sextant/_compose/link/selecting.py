@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError, UnknownFieldError
 from sextant._compose.flags import Argument, Flag
 from sextant._compose.output import show
 from sextant._compose.steps.questions import is_yes
-from sextant._compose.workloads.session import Session
 from sextant._project.records import Record, list_records, path_text
 from sextant.client._stdio.channels import read_input
 from sextant.foundation import exit_codes

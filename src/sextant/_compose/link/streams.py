@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 from sextant._compose.backend import Backend, History
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.commands.copying import RouteOptions
 from sextant._compose.commands.execute import ProcessOptions, Words
 from sextant._compose.commands.logs import HistoryOptions
@@ -23,7 +24,6 @@ from sextant._compose.printer import Printer
 from sextant._compose.settings import Command, Settings
 from sextant._compose.workloads.backend import WorkloadBackend
 from sextant._compose.workloads.logs import history_query, print_log, separate_streams
-from sextant._compose.workloads.session import Container, Session
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from sextant import __version__
+from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag
 from sextant._compose.link import engine
@@ -11,7 +12,6 @@ from sextant._compose.link.commands import session_command
 from sextant._compose.link.selecting import NoQuestion, confirm
 from sextant._compose.link.volumes import list_objects
 from sextant._compose.output import VERSION, show
-from sextant._compose.workloads.session import Session
 from sextant.client._projects import WORKLOAD_TYPES
 from sextant.client.resources import PODS
 

@@ -3,15 +3,15 @@
 from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
+from sextant._compose.cluster.anonymous import DISPOSABLE, leave_dangling
+from sextant._compose.cluster.removal import Remover
+from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag
 from sextant._compose.link import engine
 from sextant._compose.link.commands import session_command
 from sextant._compose.link.selecting import Filters, Names, NoQuestion, choose_owner, confirm, for_each
 from sextant._compose.output import show
-from sextant._compose.workloads.anonymous import DISPOSABLE, leave_dangling
-from sextant._compose.workloads.removal import Remover
-from sextant._compose.workloads.session import Session
 from sextant._project.deploying.shared_claims import is_lent
 from sextant._project.pipeline.external_claims import anonymous_in_use
 from sextant._project.records import Record, list_records

@@ -7,14 +7,14 @@ import sys
 from functools import partial
 from signal import Signals
 
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.runtime import NoContainerError
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import require_terminal
 from sextant._compose.signals import forwarding
-from sextant._compose.workloads.blocking import BlockingSession
 from sextant._compose.workloads.events import wait_for_exit
 from sextant._compose.workloads.executing import stream_fields
-from sextant._compose.workloads.runtime import NoContainerError
-from sextant._compose.workloads.session import Container, Session
 from sextant.client._stdio.channels import Stdio, converse, read_input
 from sextant.foundation import exit_codes
 

@@ -7,6 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sextant._compose.backend import AnonymousVolumes, History, Service
+from sextant._compose.cluster.blocking import BlockingSession, Feed
+from sextant._compose.cluster.session import Container, containers_of
 from sextant._compose.definition import Definition, load_definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.formatting import CONTAINER_HEADERS
@@ -16,10 +18,8 @@ from sextant._compose.requests import Copy, Event, Image, Process, Run, TakeDown
 from sextant._compose.steps.starting import Starter
 from sextant._compose.steps.stopping import handle_orphans
 from sextant._compose.workloads import describing, logs
-from sextant._compose.workloads.blocking import BlockingSession, Feed
 from sextant._compose.workloads.lifecycle import WorkloadLifecycle, kill_services
 from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
-from sextant._compose.workloads.session import Container, containers_of
 from sextant._project.errors import DevError
 from sextant.api._projects import ProjectService, State
 from sextant.foundation.jsonio import JSONObject

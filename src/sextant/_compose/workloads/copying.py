@@ -9,10 +9,10 @@ import tempfile
 from typing import IO
 
 from sextant._compose.archives import last_name, pack, place_in_container, unpack
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import Copy
 from sextant._compose.workloads.executing import open_exec
-from sextant._compose.workloads.session import Container, Session
 from sextant._compose.workloads.stopped import opened
 from sextant.client._stdio.channels import ExecError, Stdio, converse
 

@@ -6,16 +6,16 @@ A Compose project goes through ``ServicePipeline``. Any other is deployed whole,
 from collections.abc import Callable
 from dataclasses import replace
 
+from sextant._compose.cluster.placing import placed
+from sextant._compose.cluster.pulling import pull_needed
+from sextant._compose.cluster.reading import folder_options, read_folder, service_options
+from sextant._compose.cluster.session import Session
 from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.options import ServiceOptions
 from sextant._compose.workloads.pending import Start
 from sextant._compose.workloads.pipeline import ServicePipeline
-from sextant._compose.workloads.placing import placed
-from sextant._compose.workloads.pulling import pull_needed
-from sextant._compose.workloads.reading import folder_options, read_folder, service_options
-from sextant._compose.workloads.session import Session
 from sextant._project.deploying.target import Target
 from sextant._project.pipeline.base import HandOver
 from sextant._project.workloads.required_mounts import require_mounts_of_existing

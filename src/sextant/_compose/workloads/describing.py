@@ -7,9 +7,9 @@ from datetime import datetime
 import orjson
 
 from sextant._compose import labels
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.formatting import container_row, publisher
 from sextant._compose.requests import Image, Usage
-from sextant._compose.workloads.session import Container, Session
 from sextant._docker.times import human_duration
 from sextant.api._projects import (
     EXTERNAL_ANNOTATION,
@@ -94,7 +94,7 @@ def _image_name(session: Session, container: Container) -> str:
 
 async def volume_rows(session: Session, mounting: Sequence[Container] | None) -> list[JSONObject]:
     """Describe the named volumes that the project has made, or only those that the containers ``mounting`` have."""
-    from sextant._compose.workloads.removal import Remover
+    from sextant._compose.cluster.removal import Remover
     from sextant._project.workloads.volumes import claims_of
 
     claims = await Remover(session.client, *session.place).own(PERSISTENTVOLUMECLAIMS) if session.record else []

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from contextlib import aclosing
 from datetime import UTC, datetime
 
+from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import Event
-from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant.api._projects import Health, replica_of
 from sextant.apimachinery import meta
 from sextant.client.lookup import find

@@ -1,9 +1,9 @@
 """Runs a process in the container of a pod."""
 
+from sextant._compose.cluster.runtime import NoContainerError
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.errors import NotRunningError, RefusalError, failed_start
 from sextant._compose.requests import Process
-from sextant._compose.workloads.runtime import NoContainerError
-from sextant._compose.workloads.session import Container, Session
 from sextant._compose.workloads.written_sources import copying_back
 from sextant.api._projects import State
 from sextant.apimachinery import meta

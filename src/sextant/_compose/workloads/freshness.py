@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.creation import Creation
-from sextant._compose.workloads.session import Session
 from sextant.api._projects import Health, ProjectService, State
 from sextant.api.hostports import FIRST_UNPRIVILEGED_PORT, PRIVILEGED_PORT_OFFSET
 from sextant.cluster.ports import start_ports

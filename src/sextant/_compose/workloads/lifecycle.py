@@ -13,13 +13,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sextant._compose.backend import Service, Status
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.runtime import NoContainerError
+from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.errors import RefusalError
 from sextant._compose.output import show
 from sextant._compose.workloads import states
-from sextant._compose.workloads.blocking import BlockingSession
 from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
-from sextant._compose.workloads.runtime import NoContainerError
-from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.api._workloads.rollout import find_problem
 from sextant.api.docker_annotations import KEEP_FILES, STOPPED, listed_names
@@ -179,7 +179,7 @@ class WorkloadLifecycle:
         self._note_change()
 
     async def _remove(self, service: Service[Container]) -> None:
-        from sextant._compose.workloads.removal import Remover
+        from sextant._compose.cluster.removal import Remover
 
         if service.is_one_off:
             await self.project.delete_pod(service.containers[0].replica.pod)

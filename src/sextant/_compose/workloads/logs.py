@@ -8,9 +8,9 @@ from datetime import datetime
 from http import HTTPStatus
 
 from sextant._compose.backend import Exit, History
+from sextant._compose.cluster.blocking import BlockingSession, Feed
+from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.printer import STDERR, STDOUT, Printer
-from sextant._compose.workloads.blocking import BlockingSession, Feed
-from sextant._compose.workloads.session import Container, Session, containers_of
 from sextant.api._docker_restarts import is_stopped
 from sextant.api._projects import State
 from sextant.apimachinery import meta

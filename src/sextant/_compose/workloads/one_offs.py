@@ -4,7 +4,7 @@ import copy
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from sextant._compose.labels import WORKLOAD
+from sextant._compose.labels import ANONYMOUS_VOLUMES, AUTO_REMOVE
 from sextant._project.errors import DevError
 from sextant.api import docker_annotations
 from sextant.api._projects import (
@@ -19,13 +19,8 @@ from sextant.apimachinery import meta
 from sextant.cri.annotations import DIRECT_STREAMS
 from sextant.foundation.jsonio import JSONObject
 
-NAME_LABEL = WORKLOAD
 RUN_LABEL = "sextant.dev/run"
 """On a one-off's pod: its own name, by which the Services of its ports select it."""
-AUTO_REMOVE = "sextant.dev/auto-remove"
-"""On a detached one-off's pod: the next command that finds it ended deletes it."""
-ANONYMOUS_VOLUMES = "sextant.dev/anonymous-volumes"
-"""On a workload: its own anonymous volumes, of which a one-off gets new ones."""
 _JOB_LABELS = ("controller-uid", "job-name")
 _SERVERS_ANNOTATIONS = (
     REVISION_ANNOTATION,

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any, NamedTuple
 
-from sextant._compose.workloads.blocking import BlockingSession
+from sextant._compose.cluster.blocking import BlockingSession
 from sextant.api._projects import ProjectService
 from sextant.foundation.jsonio import JSONObject
 

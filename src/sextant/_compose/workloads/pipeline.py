@@ -5,15 +5,14 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 
 from sextant._compose.builder import Building, ServiceBuilder
+from sextant._compose.cluster.anonymous import mark_disposable
+from sextant._compose.cluster.removal import Remover, anonymous_claims
 from sextant._compose.creation import Creation
 from sextant._compose.definition import CONFIG_HASH
-from sextant._compose.labels import served_workload
+from sextant._compose.labels import ANONYMOUS_VOLUMES, served_workload
 from sextant._compose.options import ServiceOptions
 from sextant._compose.output import Output
-from sextant._compose.workloads.anonymous import mark_disposable
-from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
 from sextant._compose.workloads.pending import PendingStart, Start
-from sextant._compose.workloads.removal import Remover, anonymous_claims
 from sextant._project.builds.release import Release, read_project
 from sextant._project.deploying.applying import revision_of
 from sextant._project.deploying.earlier_pods import keep_earlier_stop_times

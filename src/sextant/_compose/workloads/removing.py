@@ -7,15 +7,15 @@ from pathlib import Path
 
 from sextant._compose import ports
 from sextant._compose.backend import AnonymousVolumes
+from sextant._compose.cluster.anonymous import leave_dangling
+from sextant._compose.cluster.removal import Remover, anonymous_claims, named_claims
+from sextant._compose.cluster.session import Session
 from sextant._compose.definition import Definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.moves import FormerService, forget_volumes, read_former_services, write_former_services
 from sextant._compose.output import show
 from sextant._compose.requests import TakeDown
-from sextant._compose.workloads.anonymous import leave_dangling
 from sextant._compose.workloads.lifecycle import application_data
-from sextant._compose.workloads.removal import Remover, anonymous_claims, named_claims
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.options import DevOptions
 from sextant._project.copy_back import copy_scope
 from sextant._project.copy_back.fetched import FetchedFiles

@@ -5,13 +5,13 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 
+from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.session import REMOVED_BY, Container, Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import Run
 from sextant._compose.workloads.attaching import forwarding_signals, relay
-from sextant._compose.workloads.blocking import BlockingSession
 from sextant._compose.workloads.executing import run_in, stream_fields
 from sextant._compose.workloads.one_offs import RUN_LABEL, OneOff, one_off_pod, publishing
-from sextant._compose.workloads.session import REMOVED_BY, Container, Session
 from sextant._compose.workloads.written_sources import NotCopiedError
 from sextant._project.deploying.remote_claims import remote_claims
 from sextant._project.workloads.volumes import claims_of

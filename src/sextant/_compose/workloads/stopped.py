@@ -5,8 +5,8 @@ import posixpath
 from collections.abc import AsyncIterator
 from pathlib import PurePosixPath
 
+from sextant._compose.cluster.session import Container, Session
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.session import Container, Session
 from sextant.api import docker_annotations as docker
 from sextant.api._projects import State, replica_of
 from sextant.api._workloads.rollout import find_problem

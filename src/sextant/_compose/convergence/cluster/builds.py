@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sextant._compose.builder import Building, ServiceBuilder
+from sextant._compose.cluster.reading import service_options
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.definition import Definition
 from sextant._compose.engine.project import Project
-from sextant._compose.workloads.reading import service_options
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.release import Release, read_project
 from sextant._project.builds.updates import UpdateRecorder
 from sextant._project.deploying.target import Target

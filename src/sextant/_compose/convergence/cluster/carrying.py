@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.session import Session
 from sextant._project.workloads import volumes
 from sextant.api._projects import DISPOSABLE_ANNOTATION, EXTERNAL_ANNOTATION, FIELD_MANAGER, PROJECT_LABEL
 from sextant.api.docker_annotations import annotation

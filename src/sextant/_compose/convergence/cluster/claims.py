@@ -2,13 +2,13 @@
 
 from collections.abc import Collection, Sequence
 
+from sextant._compose.cluster.anonymous import leave_dangling
+from sextant._compose.cluster.removal import Remover, anonymous_claims
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.engine.volumes import claim_of, list_volumes, mounted
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.anonymous import leave_dangling
-from sextant._compose.workloads.removal import Remover, anonymous_claims
-from sextant._compose.workloads.session import Session
 from sextant._project.deploying.shared_claims import client_volume, list_claims, original_of
 from sextant.api._containers import CONTAINER_LABEL
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION

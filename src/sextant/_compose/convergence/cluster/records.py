@@ -1,9 +1,9 @@
 """Gives a project the record and the namespace that its workloads would have."""
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Place
 from sextant._compose.identity import new_name
-from sextant._compose.workloads.session import Session
 from sextant._project.records import Record, list_records, path_text
 from sextant.api._projects import resource_name
 from sextant.foundation._folders import is_gone
@@ -32,8 +32,8 @@ async def _reserve_names(session: Session) -> Place:
     names = {f"service/{resource_name(key)}" for key in definition.services}
     if record and names <= record.object_names and {*map(path_text, definition.files)} <= {*record.compose_files}:
         return session.place
-    from sextant._compose.workloads.placing import placed
-    from sextant._compose.workloads.reading import service_options
+    from sextant._compose.cluster.placing import placed
+    from sextant._compose.cluster.reading import service_options
 
     session.new_name = new_name(await list_records(session.client), definition, session.choice)
     async with placed(session, service_options(session, lambda: definition, ())):

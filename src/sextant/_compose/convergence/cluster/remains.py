@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Sequence
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.claims import claims_in_use, wait_for_pods
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
@@ -9,7 +10,6 @@ from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import TakeDown
 from sextant._compose.workloads.removing import FILES_LEFT, remove_images, remove_leftovers, remove_unused_volumes
-from sextant._compose.workloads.session import Session
 from sextant.foundation.jsonio import JSONObject
 
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import msgspec
 import orjson
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Project
-from sextant._compose.workloads.one_offs import NAME_LABEL
-from sextant._compose.workloads.session import Session
+from sextant._compose.labels import WORKLOAD
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.deploying.networks import join_networks, leave_other_networks
 from sextant._project.workloads.isolation import network_policies
@@ -55,7 +55,7 @@ async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids:
     ] or ()
     names = {resource_name(plan.key) for plan in plans}
     for live in services:  # workloads may have left an address, or a port of the machine
-        served = (live["spec"].get("selector") or {}).get(NAME_LABEL)
+        served = (live["spec"].get("selector") or {}).get(WORKLOAD)
         if served in names and live["spec"].get("clusterIP") != "None":
             await _delete(session, SERVICES, live)
     networks = labels_of_networks(document, session.definition.services)
@@ -117,12 +117,12 @@ def _headless_service(plan: "ServicePlan") -> JSONObject:
     name = resource_name(plan.key)
     exposed = [text.split("/") for text in plan.config.get("ExposedPorts", ())][:_MAX_PORTS]
     ports = [{"name": f"{kind}-{port}", "port": int(port), "protocol": kind.upper()} for port, kind in exposed]
-    selector = {NAME_LABEL: name, PROJECT_LABEL: plan.place.project}
+    selector = {WORKLOAD: name, PROJECT_LABEL: plan.place.project}
     networks = labels_of_networks(plan.definition.model.document, [plan.key])
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {"name": name, "labels": {NAME_LABEL: name, **networks}, "annotations": _annotations(plan)},
+        "metadata": {"name": name, "labels": {WORKLOAD: name, **networks}, "annotations": _annotations(plan)},
         "spec": {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": selector, "ports": ports},
     }
 

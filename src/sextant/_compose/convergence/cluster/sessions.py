@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Concatenate, ParamSpec, TypeVar
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.engine.project import Project
-from sextant._compose.workloads.session import Session
 from sextant._project.records import Record, read_record
 
 Params = ParamSpec("Params")

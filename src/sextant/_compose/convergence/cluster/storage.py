@@ -1,7 +1,7 @@
 """Finds storage that only pods can mount. The engine needs each volume as a folder of its own node."""
 
-from sextant._compose.workloads.removal import anonymous_claims
-from sextant._compose.workloads.session import Session
+from sextant._compose.cluster.removal import anonymous_claims
+from sextant._compose.cluster.session import Session
 from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import PROJECT_LABEL
 from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of

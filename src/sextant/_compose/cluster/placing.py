@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.options import ServiceOptions
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.options import DevOptions
 from sextant._project.deploying.target import Target
 from sextant._project.pipeline.placement import running, settle

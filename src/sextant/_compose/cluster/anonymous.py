@@ -5,8 +5,8 @@ Docker leaves such a volume dangling. Likewise only its claim is deleted, and it
 
 from collections.abc import Collection, Sequence
 
-from sextant._compose.workloads.one_offs import ANONYMOUS_VOLUMES
-from sextant._compose.workloads.removal import Remover
+from sextant._compose.cluster.removal import Remover
+from sextant._compose.labels import ANONYMOUS_VOLUMES
 from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import DISPOSABLE_ANNOTATION
 from sextant.api.docker_annotations import annotation, listed_names

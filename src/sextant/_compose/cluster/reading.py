@@ -5,10 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.definition import Definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.options import ServiceOptions
-from sextant._compose.workloads.session import Session
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project, read_project
 from sextant._project.errors import DevError

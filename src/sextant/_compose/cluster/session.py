@@ -8,13 +8,13 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant._compose.cluster.runtime import LocalRuntime
 from sextant._compose.context import Context
 from sextant._compose.definition import CONFIG_HASH, load_definition
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.identity import find_named_by_dev, find_record, new_name
+from sextant._compose.labels import AUTO_REMOVE
 from sextant._compose.settings import Settings
-from sextant._compose.workloads.one_offs import AUTO_REMOVE
-from sextant._compose.workloads.runtime import LocalRuntime
 from sextant._project.errors import DevError
 from sextant._project.records import Record, find_project, list_records, path_text
 from sextant.api._containers import is_engine_pod

@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Iterable
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.definition import Definition
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.session import Session
 from sextant.cluster.images import NodeImageStore
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.images.oci.reference import parse_reference

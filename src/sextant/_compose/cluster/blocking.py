@@ -11,8 +11,8 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
+from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError
-from sextant._compose.workloads.session import Session
 from sextant.foundation.errors import flatten
 
 Result = TypeVar("Result")
