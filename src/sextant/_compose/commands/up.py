@@ -91,7 +91,7 @@ def _opened(
     """Open the project, with the replicas that ``--scale`` asks for."""
     if creation.no_start and creation.scale:
         limit = Limit.SCALE_UNSTARTED
-    elif settings.all_resources and not limit:
+    elif settings.all_resources and not limit and isinstance(creation, UpOptions | CreateOptions):
         limit = Limit.ALL_RESOURCES
     need = Need.CREATE if creation.no_start else need
     with open_project(settings, creation.services, need, limit, watched=creation if watches else None) as backend:
