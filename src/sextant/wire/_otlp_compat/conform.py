@@ -17,7 +17,8 @@ def conformed(descriptor: Any, data: bytes) -> bytes:
 
     Raises:
         DecodeError: the request is not protobuf.
-        ValueError: a field has a wrong type, as in the request of another signal, or an ID has a wrong length.
+        ValueError: a field has a wrong type, as in the request of another signal, or an item's own ID has a wrong
+            length.
 
     """
     if not _needs_upgrade(summary_type(descriptor).FromString(data)):

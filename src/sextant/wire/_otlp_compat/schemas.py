@@ -92,7 +92,10 @@ def _files(file: Any) -> list[Any]:
 
 def _add_former_fields(message: _Message, package: str) -> None:
     if message.name in _FORMER_FIELDS:
+        current = len(message.field)
         _add_fields(message, _FORMER_FIELDS[message.name], package)
+        for field in message.field[current:]:
+            field.options.deprecated = True
         del message.reserved_range[:]
 
 

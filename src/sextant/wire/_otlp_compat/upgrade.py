@@ -22,13 +22,13 @@ def upgrade(message: Any) -> None:
     """Convert the former fields of a message and of all that it contains, and correct their IDs.
 
     Raises:
-        ValueError: an ID has a wrong length.
+        ValueError: the own ID of a span or a log record has a wrong length.
 
     """
     checkpoint()
     for field, value in message.ListFields():
         if field.name in ID_SIZES:
-            setattr(message, field.name, _corrected_id(message.DESCRIPTOR.name, field.name, value))
+            _correct_id(message, field.name, value)
         elif _convert_former(message, field.name, value):
             message.ClearField(field.name)
     for field, value in message.ListFields():
@@ -37,13 +37,22 @@ def upgrade(message: Any) -> None:
                 upgrade(inner)
 
 
-def _corrected_id(owner: str, name: str, value: bytes) -> bytes:
-    """Leave out an ID of zeros, which means none. Pad a short reference to a span, such as a 64-bit trace ID."""
-    size = ID_SIZES[name]
-    is_own = owner in _WITH_OWN_IDS and name != "parent_span_id"
-    if len(value) > size or (is_own and len(value) < size):
+def _correct_id(message: Any, name: str, value: bytes) -> None:
+    """Leave out an ID of zeros, which means none, and give a reference to a span its proper length.
+
+    A reference that is too long for that becomes an attribute, since the next collector would refuse the whole batch.
+    """
+    size, owner = ID_SIZES[name], message.DESCRIPTOR.name
+    if owner in _WITH_OWN_IDS and name != "parent_span_id" and len(value) != size:
         raise ValueError(f"invalid length for {'TraceID' if name == 'trace_id' else 'SpanID'}")
-    return value.rjust(size, b"\0") if any(value) else b""
+    significant = value.lstrip(b"\0")
+    if 0 < len(significant) <= size:
+        setattr(message, name, significant.rjust(size, b"\0"))
+        return
+    message.ClearField(name)
+    if significant:
+        attributes = message.filtered_attributes if owner == "Exemplar" else message.attributes
+        attributes.add(key=name.encode()).value.string_value = value.hex().encode()
 
 
 def _convert_former(message: Any, name: str, value: Any) -> bool:

@@ -50,12 +50,11 @@ _LENGTH_DELIMITED: Final = 2
 ID_FIELDS: Final = frozenset(("trace_id", "span_id", "parent_span_id", "profile_id"))
 """The fields of bytes that OTLP writes in hexadecimal digits instead of base64."""
 _ALIASES: Final = {
-    "scope": ("instrumentation_library", "instrumentationLibrary"),
     "instrumentation_library_spans": ("deprecated_scope_spans", "deprecatedScopeSpans"),
     "instrumentation_library_metrics": ("deprecated_scope_metrics", "deprecatedScopeMetrics"),
     "instrumentation_library_logs": ("deprecated_scope_logs", "deprecatedScopeLogs"),
 }
-"""Other names of fields: the former one of a scope, and those that the Collector gives to former fields."""
+"""The names that the Collector gives to former fields."""
 
 
 @final
@@ -84,6 +83,7 @@ class Field:
         self.message = message
         self.has_presence: bool = descriptor.has_presence
         self.is_repeated: bool = descriptor.default_value == []
+        self.is_former: bool = descriptor.GetOptions().deprecated
 
         self.json_prefix = f'"{self.name}":{"[" if self.is_repeated else ""}'.encode()
         self.is_quoted = maximum > _UINT32[1]

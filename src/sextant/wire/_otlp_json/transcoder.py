@@ -24,6 +24,7 @@ from sextant.wire.proto.codec import encode_varint
 MAX_DEPTH: Final = 100
 """The deepest nesting of messages, as in protobuf's decoders."""
 _SHOWN_LENGTH: Final = 64
+_FORMER_SCOPE: Final = ("instrumentation_library", "instrumentationLibrary")
 _BYTES_PER_CHECKPOINT: Final = 1024
 _LOGGER: Final = logging.getLogger("sextant.wire.otlp_json")
 _WARNED_OF: Final[set[str]] = set()
@@ -55,14 +56,24 @@ def _encode_message(table: MessageTable, document: object, depth: i64, dropped: 
     present = _note_values(table, document, values, dropped)
     out = BytesWriter()
     index: i64 = 0
-    try:
-        while present >> index:
-            if present >> index & 1:
-                _write_field(out, table.fields[index], values[index], depth, dropped)
-            index += 1
-    except ValueError as error:
-        raise ValueError(f"{table.fields[index].name}: {error}") from None
+    while present >> index:
+        if present >> index & 1:
+            field = table.fields[index]
+            start: i64 = len(out)
+            try:
+                _write_field(out, field, values[index], depth, dropped)
+            except ValueError as error:
+                if not _has_former_name(field, document):
+                    raise ValueError(f"{field.name}: {error}") from None
+                out.truncate(start)
+                dropped.add(f"{field.name} of OTLP before 0.19 is malformed and dropped")
+        index += 1
     return out.getvalue()
+
+
+def _has_former_name(field: Field, document: dict[str, object]) -> bool:
+    """Whether a field's key is unknown to today's OTLP. Its value then cannot make the request invalid."""
+    return field.is_former or (field.name == "scope" and "scope" not in document)
 
 
 def _as_object(table: MessageTable, value: object, dropped: set[str]) -> dict[str, object]:
@@ -88,6 +99,8 @@ def _note_values(table: MessageTable, document: dict[str, object], values: list[
     present: i64 = 0
     for name, value in document.items():
         field = table.by_name.get(name)
+        if field is None and name in _FORMER_SCOPE and "scope" not in document:
+            field = table.by_name.get("scope")
         if field is None:
             meant = table.by_lower_name.get(name.lower())
             if meant is not None:

@@ -70,10 +70,35 @@ def test_ids_of_zeros_are_left_out_and_short_references_are_padded():
     assert only_item(Signal.TRACES, request_with(link)) == {"links": [{"traceId": "00" * 8 + "01" * 8}]}
 
 
+def test_a_long_reference_is_stripped_of_zeros_or_becomes_an_attribute():
+    assert only_item(Signal.TRACES, request_with(delimited(4, bytes(16)))) == {}
+    assert only_item(Signal.TRACES, request_with(delimited(4, bytes(8) + b"\x01" * 8))) == {"parentSpanId": "01" * 8}
+    attribute = {"key": "span_id", "value": {"stringValue": "01" * 9}}
+    link = delimited(13, delimited(2, b"\x01" * 9))
+    assert only_item(Signal.TRACES, request_with(link)) == {"links": [{"attributes": [attribute]}]}
+    gauge = delimited(5, delimited(1, delimited(5, delimited(4, b"\x01" * 9))))
+    (point,) = only_item(Signal.METRICS, request_with(gauge))["gauge"]["dataPoints"]
+    assert point == {"exemplars": [{"filteredAttributes": [attribute]}]}
+
+
+@pytest.mark.parametrize(
+    ("given", "kept", "is_told"),
+    [
+        ({"instrumentationLibrary": {"name": "old"}}, "old", False),
+        ({"scope": {"name": "new"}, "instrumentationLibrary": {"name": "old"}}, "new", False),
+        ({"instrumentationLibrary": {"name": "old", "version": 1}}, "", True),
+    ],
+)
+def test_the_former_name_of_a_scope_yields_to_todays(given, kept, is_told):
+    body, dropped = json.dumps({"resourceLogs": [{"scopeLogs": [given]}]}), set()
+    message = received(Signal.LOGS, from_json(Signal.LOGS, body.encode(), dropped)).message()
+    assert (message.resource_logs[0].scope_logs[0].scope.name, bool(dropped)) == (kept, is_told)
+
+
 @pytest.mark.parametrize(
     ("signal", "item", "message"),
     [
-        (Signal.TRACES, delimited(4, b"\x01" * 9), "invalid length for SpanID"),
+        (Signal.TRACES, delimited(2, b"\x01" * 9), "invalid length for SpanID"),
         (Signal.LOGS, delimited(1, b"\x01" * 16), "wrong wireType = 2 for field LogRecord.time_unix_nano"),
     ],
 )
@@ -88,6 +113,7 @@ def test_what_would_spoil_a_batch_for_the_next_collector_is_refused(signal, item
     [
         ({"severityNumber": "WARN"}, {"severityNumber": 13}, set()),
         ({"severityNumber": "LOUD"}, {}, {"an unknown name as severityNumber is dropped"}),
+        ({"name": 5, "flags": 1}, {"flags": 1}, {"name of OTLP before 0.19 is malformed and dropped"}),
         ({"SeverityText": "x"}, {}, {"severityText in other letter case is dropped"}),
     ],
 )
