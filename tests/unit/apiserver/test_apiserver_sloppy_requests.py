@@ -100,6 +100,22 @@ async def test_a_precondition_in_the_query_protects_the_object(api, query):
     assert (await api.get(f"{CORE}/configmaps/a")).status == 200
 
 
+async def test_the_resource_version_of_a_collection_is_no_precondition(api):
+    await api.config_map("a")
+    await api.config_map("b")
+    assert (await api.delete(f"{CORE}/configmaps?resourceVersion=0")).status == 200
+    assert (await api.get(f"{CORE}/configmaps")).json["items"] == []
+
+
+async def test_an_immutable_secret_that_a_release_stored_with_unused_bits_can_be_labelled(api):
+    metadata = {"name": "a", "namespace": "default", "uid": "1"}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "immutable": True, "type": "Opaque"}
+    storage = api.server.registry.lookup("", "v1", "secrets").store.kind.objects
+    await storage.create(storage.key("default", "a"), encode(secret | {"data": {"a": "YR==", "b": "YWJ="}}))
+    reply = await api.patch(f"{CORE}/secrets/a", {"metadata": {"labels": {"a": "b"}}})
+    assert (reply.status, reply.json.get("data")) == (200, {"a": "YQ==", "b": "YWI="})
+
+
 @pytest.mark.parametrize(
     ("sent", "stored"),
     [

@@ -169,7 +169,9 @@ def _delete_query(ctx: RequestContext) -> JSONObject:
         raw["propagationPolicy"] = ctx.param("propagationPolicy")
     if ctx.param("orphanDependents"):
         raw["orphanDependents"] = is_true(ctx.param("orphanDependents"))
-    if preconditions := {name: ctx.param(name) for name in ("uid", "resourceVersion") if ctx.param(name)}:
+    # For a collection, resourceVersion says which list is read.
+    names = ("uid",) if ctx.info.verb == "deletecollection" else ("uid", "resourceVersion")
+    if preconditions := {name: ctx.param(name) for name in names if ctx.param(name)}:
         raw["preconditions"] = preconditions
     return raw
 
