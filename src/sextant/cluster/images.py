@@ -14,6 +14,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, lock_holder
 from sextant.cri._json_calls import IMAGES, PULL_SECONDS, RUNTIME, CRIError, call_json
+from sextant.cri._pulls import pull_image
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._request import BuildKit
@@ -58,14 +59,15 @@ class NodeImageStore:
         """
         self.require_node()
         transport = HttpClient(f"unix://{self._layout.cri_socket}")
-        seconds = None if method == "PullImage" else PULL_SECONDS
         try:
+            if method == "PullImage":
+                return await pull_image(partial(call_json, transport, service, seconds=None), body)
             try:
-                return await call_json(transport, service, method, body, seconds)
+                return await call_json(transport, service, method, body, PULL_SECONDS)
             except CRIError as error:
                 if not (method in _REPEATABLE and isinstance(error.__cause__, TransportError) and error.__cause__.sent):
                     raise
-            return await call_json(transport, service, method, body, seconds)
+            return await call_json(transport, service, method, body, PULL_SECONDS)
         except CRIError as error:
             if isinstance(error.__cause__, TransportError):
                 status = to_type("status", layout=self._layout)

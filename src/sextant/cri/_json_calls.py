@@ -11,7 +11,7 @@ from sextant.wire.http.messages import Transport, TransportError
 RUNTIME = "runtime.v1.RuntimeService"
 IMAGES = "runtime.v1.ImageService"
 PULL_SECONDS = 1800.0
-"""The limit on calls that import or remove images. A pull has none: the runtime ends one that makes no progress."""
+"""The limit on calls that import or remove images, and on the time that a pull makes no progress."""
 
 
 class CRIError(SextantError):

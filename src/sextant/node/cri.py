@@ -6,12 +6,14 @@ Messages are those of CRI v1 in proto3's JSON form. Upstream counterpart: k8s.io
 import base64
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import orjson
 
 from sextant.cri._json_calls import PULL_SECONDS, CRIError, call_json
+from sextant.cri._pulls import pull_image
 from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.runtime_metrics import RuntimeOperationMetrics
@@ -53,7 +55,7 @@ def channel_to(socket: Path) -> GrpcChannel:
 
 
 class CRIClient:
-    """A CRI client for one runtime endpoint. Every call has a deadline, except a pull.
+    """A CRI client for one runtime endpoint. Every call has a deadline, and a pull a limit on stalls.
 
     A gRPC channel works with any runtime. An HTTP transport works only with Sextant's, and adds its non-CRI methods.
     """
@@ -131,9 +133,10 @@ class CRIClient:
         return (await self.call(IMAGES, "ImageStatus", {"image": {"image": image}})).get("image") or None
 
     async def pull(self, image: str, auth: JSONObject | None = None) -> str:
-        """Pull an image. As for the kubelet, it is the runtime that ends a pull without progress."""
+        """Pull an image. That may take any time, as long as the runtime makes progress."""
         body: JSONObject = {"image": {"image": image}} | ({"auth": auth} if auth else {})
-        return str((await self.call(IMAGES, "PullImage", body, seconds=None)).get("imageRef") or "")
+        reply = await pull_image(partial(self.call, IMAGES, seconds=None), body)
+        return str(reply.get("imageRef") or "")
 
     async def images(self) -> list[JSONObject]:
         return list((await self.call(IMAGES, "ListImages", {})).get("images") or [])

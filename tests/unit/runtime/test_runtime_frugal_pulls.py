@@ -11,6 +11,9 @@ import pytest
 
 from sextant._docker.images import registries
 from sextant.cluster import images as cluster_images
+from sextant.cri import _pulls
+from sextant.cri._pulls import pull_image
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.images import local
 from sextant.images._blob_cache import CachedContentStore
@@ -22,7 +25,8 @@ from sextant.images.oci.platform import Platform, host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import user_access
 from sextant.images.remote.auth import Credentials
-from sextant.node.cri import CRIClient
+from sextant.node.cri import CRIClient, CRIError
+from sextant.runtime.cri.image_service import ImageService
 from sextant.runtime.image import sharing
 from sextant.runtime.image.archive import import_archive
 from sextant.runtime.image.snapshots import Snapshotter
@@ -144,6 +148,49 @@ async def test_callers_set_no_limit_on_a_whole_pull(monkeypatch):
     monkeypatch.setattr(sharing, "HttpClient", lambda _: transport)
     await sharing.BorrowedImageStore.ask_owner(Mock(), "PullImage", {})
     assert [call.kwargs["timeout_seconds"] for call in transport.request.call_args_list] == [None] * 3
+
+
+@pytest.mark.parametrize(
+    ("runtime", "problem", "minutes"),
+    [("frozen", "has not answered", 6), ("stuck", "has made no progress", 31), ("slow", "", 120)],
+)
+async def test_a_caller_waits_for_a_pull_as_long_as_it_makes_progress(runtime, problem, minutes):
+    clock = VirtualClock()
+    start = clock.monotonic()
+
+    async def call(method, _):
+        if method == "PullImage" or runtime == "frozen":
+            await clock.sleep(7200)
+            return {"imageRef": "id"}
+        return {"imageFilesystems": [{"usedBytes": {"value": int(clock.monotonic()) if runtime == "slow" else 1}}]}
+
+    pull = asyncio.create_task(pull_image(call, {}, clock))
+    while not pull.done():
+        await clock.advance(30)
+    assert (clock.monotonic() - start) / 60 == pytest.approx(minutes, abs=1)
+    if problem:
+        with pytest.raises(CRIError, match=problem):
+            pull.result()
+    else:
+        assert pull.result() == {"imageRef": "id"}
+
+
+async def test_a_frozen_runtime_ends_the_pulls_of_the_node_and_of_commands(monkeypatch):
+    transport = AsyncMock(request=lambda *_, **__: asyncio.Event().wait())
+    monkeypatch.setattr(cluster_images, "HttpClient", lambda _: transport)
+    monkeypatch.setattr(_pulls, "POLL_SECONDS", 0)
+    monkeypatch.setattr(_pulls, "ANSWER_SECONDS", 0)
+    for pull in (CRIClient(transport).pull("app"), cluster_images.NodeImageStore(Mock()).pull("app", Credentials())):
+        with pytest.raises(CRIError, match="has not answered"):
+            await pull
+
+
+async def test_a_download_under_way_counts_as_used_by_images(new_node):
+    node = new_node()
+    unused = dict.fromkeys(("images", "transfer", "state", "host"))
+    service = ImageService(content=node.content, snapshotter=Mock(all=list), clock=VirtualClock(), **unused)
+    (node.content.ingests / "partial").write_bytes(b"abc")
+    assert (await service.ImageFsInfo({}))["imageFilesystems"][0]["usedBytes"] == {"value": 3}
 
 
 def test_attestations_that_docker_save_lists_are_no_images(tmp_path):

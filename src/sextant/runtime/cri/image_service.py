@@ -4,6 +4,7 @@
 
 import asyncio
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -83,9 +84,11 @@ class ImageService:
         for snapshot in self._snapshotter.all():
             size += snapshot.size
             inodes += 1
-        for digest in self._content.digests():
-            size += self._content.path(digest).stat().st_size
-            inodes += 1
+        # With the downloads that are under way: the caller of a pull sees its progress by them.
+        for blob in (*self._content.blobs.iterdir(), *self._content.ingests.iterdir()):
+            with suppress(FileNotFoundError):
+                size += blob.stat().st_size
+                inodes += 1
         usage = {
             "timestamp": int(self._clock.now() * 1e9),
             "fsId": {"mountpoint": str(self._snapshotter.directory)},

@@ -27,7 +27,7 @@ from sextant.runtime.system.records import read_records
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 
-_OWNER_SECONDS = 1800.0  # for all calls but a pull, which the owner ends if it makes no progress
+_OWNER_SECONDS = 1800.0  # for all calls but a pull, whose own caller watches its progress
 
 
 class _OwnerError(CRIError):
