@@ -18,7 +18,7 @@ from sextant.foundation.lifecycle import running
 from sextant.images import local
 from sextant.images._blob_cache import CachedContentStore
 from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError, NotFoundError, UnavailableError
+from sextant.images.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.images.oci import platform
 from sextant.images.oci.manifest import digest_of
 from sextant.images.oci.platform import Platform, host_platform
@@ -33,6 +33,7 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.system.records import RecordStore
+from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support.counting_hub import CountingHub
 from tests.support.registry_mocks import NotingClock, basic, docker_config
@@ -98,6 +99,16 @@ async def test_the_cache_does_not_bring_back_a_deleted_tag(hub, new_node):
     del hub.manifests["1"]
     with pytest.raises(NotFoundError):
         await new_node().transfer.pull(hub.name, {})
+
+
+@pytest.mark.parametrize("status", [401, 403])
+async def test_a_cached_image_is_not_given_to_a_puller_whom_the_registry_denies(hub, new_node, monkeypatch, status):
+    node = new_node()
+    image = await node.transfer.pull(hub.name, {})
+    monkeypatch.setattr(hub, "_serve", AsyncMock(return_value=Response(status, [("www-authenticate", "Basic")])))
+    for puller, name in itertools.product((node, new_node()), (hub.name, image.digests[0])):
+        with pytest.raises(PermissionDeniedError):
+            await puller.transfer.pull(name, {})
 
 
 @on_amd64
