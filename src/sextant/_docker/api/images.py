@@ -156,7 +156,7 @@ async def save(call: Call) -> Reply:
 async def commit(call: Call) -> Reply:
     catalog, store = call.engine.images.catalog, call.engine.store
     body = await call.json_body()
-    document = parse_json(body or b"null")
+    document = parse_json(body.strip() or b"null")
     config = None if document in (None, {}) else fields.omit_empty(fields.read_config(document))
     wanted = _new_image(call, call.text("comment"))
     container = store.get(call.text("container"))

@@ -1,7 +1,5 @@
 """The routes of networks."""
 
-import msgspec
-
 from sextant._docker.api.calls import Call, Routes, json_reply
 from sextant._docker.errors import DockerError, NotFoundError
 from sextant._docker.filters import Filters
@@ -15,7 +13,7 @@ ROUTES = Routes()
 
 class _Connection(Body):
     container: str = ""
-    endpoint_config: EndpointRequest = msgspec.field(default_factory=EndpointRequest)
+    endpoint_config: EndpointRequest | None = None
     force: bool = False
 
 
@@ -68,7 +66,8 @@ async def prune_networks(call: Call) -> Reply:
 @ROUTES.on("POST", "/networks/{name}/connect")
 async def connect(call: Call) -> Reply:
     body = decode(await call.json_body(), _Connection)
-    await call.engine.networks.connect(call.engine.store.get(body.container), call.name, body.endpoint_config)
+    settings = body.endpoint_config or EndpointRequest()
+    await call.engine.networks.connect(call.engine.store.get(body.container), call.name, settings)
     return Response(200)
 
 

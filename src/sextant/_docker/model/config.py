@@ -60,7 +60,8 @@ def parse_create(body: bytes, version: tuple[int, ...]) -> CreateRequest:
         raise InvalidParameterError(f"Container cannot be created with multiple network endpoints: {names}")
     warnings = validation.validate(config, host_config)
     if config["MacAddress"]:
-        _move_mac_address(config["MacAddress"], host_config["NetworkMode"], endpoints)
+        if version < (1, 44) or host_config["NetworkMode"] != "none":
+            _move_mac_address(config["MacAddress"], host_config["NetworkMode"], endpoints)
         if version >= (1, 44):
             config["MacAddress"] = ""
             warnings.append(

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from tests.support.docker.differential.comparison import Difference, differences
 from tests.support.docker.differential.generator import Generator, Step
-from tests.support.docker.differential.session import STARTS, Session
+from tests.support.docker.differential.session import Session
 from tests.support.docker.engines import Engine
 
 STEPS = 60
@@ -47,8 +47,11 @@ def compare(step: Step, theirs: dict, ours: dict) -> Iterator[Difference]:
 def have_diverged(step: Step, theirs: dict, ours: dict) -> bool:
     """Whether later differences could be mere consequences of this step's."""
     successes = {seen["status"] in range(300) for seen in (theirs, ours)}
-    is_not_tried = theirs["status"] == 301 or "non-empty request body" in theirs.get("message of 400", "")
-    if is_not_tried and theirs != ours and step.operation in STARTS:  # even a failed start leaves traces
+    if "non-empty request body" in theirs.get("message of 400", ""):  # Sextant has tried that start
+        return True
+    if step.operation == "container_update" and theirs["status"] == 500:  # Docker has applied a part of it
+        return True
+    if "changing" in theirs.get("state", {}).get("containers", {}).values():  # each later step would wait in vain
         return True
     return theirs.get("state") != ours.get("state") or (len(successes) == 2 and step.method not in ("GET", "HEAD"))
 

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from typing import Any
-from urllib.parse import unquote
+from urllib.parse import unquote, urlsplit
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.netns import open_socket
@@ -37,6 +37,8 @@ ORDERED_ACTIONS = {"create", "start", "die", "pause", "rename", "update", "commi
 PRUNING = threading.Lock()
 """Docker refuses a second prune while one runs."""
 STARTS = ("container_start", "container_restart")
+FOLLOWED_VARIANTS = ("name with slash", "escaped slash")
+"""Docker redirects these. Sextant serves a container's name with its slash at once, as releases have done."""
 UNORDERED_REPLIES = ("network_list", "image_list")
 LOOK = "exec 2>&1\n" + "\n".join(f"echo '=={name}'; ({script})" for name, script in VIEWS.items())
 
@@ -112,6 +114,9 @@ class Session:
         try:
             with PRUNING if step.operation.startswith("prune") else contextlib.nullcontext():
                 reply = self.engine.request(step.method, path, body, **query)
+                if reply.status == 301 and step.variant in FOLLOWED_VARIANTS:
+                    path = urlsplit(reply.headers["Location"]).path
+                    reply = self.engine.request(step.method, path, body, **query)
         except (HTTPException, OSError) as error:
             return {"status": type(error).__name__}
         if step.operation in STARTS and reply.status >= 400:

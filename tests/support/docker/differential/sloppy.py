@@ -52,9 +52,11 @@ SCHEMAS = {
     "network_create": schema_of(NetworkRequest),
     "volume_create": schema_of(_CreateOptions),
 }
-NEEDED = {"Cmd", "Name", "Entrypoint"}
+NEEDED = {"Cmd", "Name", "Entrypoint", "StopTimeout"}
 """Without these fields, and the parameters below, the session could not find an object or tell when it has settled."""
 NEEDED_PARAMETERS = {"name", "filters", "repo", "t", "labels", "condition", "signal", "until", "stream", "nocache"}
+NEWER = {"container_create": ("StartInterval", "AutoRemove"), "container_update": ("PidsLimit",)}
+"""In old versions Docker drops these fields, and Sextant honours them. All later steps would differ."""
 USERS_MAPS = {"Labels", "Options", "DriverOpts", "Sysctls", "Tmpfs", "Volumes", "ExposedPorts", "PortBindings"}
 USERS_MAPS |= {"EndpointsConfig"}
 
@@ -112,6 +114,8 @@ class SloppyGenerator(Generator):
         if tidy.method == "LOOK":
             return tidy
         step = self.one(*self.variations_of(tidy))(tidy)
+        if step.path.startswith("/v1.") and any(name in str(step.body) for name in NEWER.get(step.operation, ())):
+            step = replace(step, path=tidy.path)
         if inspection := inspection_of(tidy):
             self.inspection = replace(inspection, variant=f"after {step.variant}")
         return step
@@ -175,6 +179,8 @@ class SloppyGenerator(Generator):
 
     def other_headers(self, step: Step) -> Step:
         variant, headers = self.entry(spellings.HEADERS)
+        if step.operation in ("archive_put", "image_build") and "form" in variant:
+            return step  # Docker would read the archive as parameters, and lose its files
         return replace(step, query=step.query | {"headers": headers}, variant=variant)
 
     def other_login(self, step: Step) -> Step:
@@ -218,7 +224,7 @@ class SloppyGenerator(Generator):
         for place, kind in SCHEMAS[step.operation]:
             present = dict(values_in(body))
             is_top = len(place) == 1 or (len(place) == 2 and isinstance(present.get(place[:1]), dict))
-            if is_top and place not in present and not isinstance(kind, inspect.StructType):
+            if is_top and place not in present and place[0] not in NEEDED and not isinstance(kind, inspect.StructType):
                 body = with_value(body, place, spellings.empty_values(kind)[variant])
         return replace(step, body=body, variant=f"all fields {variant}")
 
