@@ -35,9 +35,13 @@ class Flag(NamedTuple):
     """The environment variable that sets it."""
     shows_variable: bool = False
     excludes: str = ""
-    """The fields that may not be set together with this one."""
+    """The fields that may not be set together with this one, separated by spaces."""
     needs_file: bool = False
     """Whether it is refused for a project without a Compose file."""
+
+    @property
+    def long_name(self) -> str:
+        return next(name for name in self.names.split() if name.startswith("--"))
 
 
 class Argument(NamedTuple):
@@ -73,16 +77,17 @@ def declaration_of(field: "dataclasses.Field[Any]") -> Flag | Argument | None:
 
 
 def refuse_excluded_flags(options: "DataclassInstance") -> None:
-    for name, flag in _given_flags(options):
+    given = dict(_given_flags(options))
+    for flag in given.values():
         for other in flag.excludes.split():
-            if getattr(options, other, None):
-                raise RefusalError(f"--{name} and --{other} are incompatible".replace("_", "-"))
+            if other in given:
+                raise RefusalError(f"{flag.long_name} and {given[other].long_name} are incompatible")
 
 
 def refuse_flags_that_need_a_file(options: "DataclassInstance") -> None:
-    for name, flag in _given_flags(options):
+    for _, flag in _given_flags(options):
         if flag.needs_file:
-            raise RefusalError(f"--{name.replace('_', '-')} needs a Compose file")
+            raise RefusalError(f"{flag.long_name} needs a Compose file")
 
 
 def _given_flags(options: "DataclassInstance") -> Iterator[tuple[str, Flag]]:
