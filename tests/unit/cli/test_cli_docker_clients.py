@@ -1,6 +1,7 @@
 """``docker-host``, the variables of ``test --docker``, and what the link hands to Docker's client."""
 
 import json
+import os
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -149,6 +150,14 @@ def test_a_context_is_selected_only_on_request_and_keeps_the_other_settings(dock
     assert ((tmp_path / "config.json").is_symlink(), kept.stat().st_mode & 0o777) == (True, 0o640)
     monkeypatch.setenv("DOCKER_HOST", "unix:///another.sock")
     assert "DOCKER_HOST overrides the context" in docker_host("--use-context").stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can replace another user's file")
+def test_root_leaves_the_clients_settings_with_their_owner(docker_host, tmp_path):
+    (file := tmp_path / "config.json").write_text("{}")
+    os.chown(file, 1234, 5678)
+    docker_host("--use-context")
+    assert ("sextant" in file.read_text(), file.stat().st_uid, file.stat().st_gid) == (True, 1234, 5678)
 
 
 @pytest.mark.parametrize(("is_context", "text"), [(False, '{"auths": '), (False, "[]"), (True, '{"Name": "sextant"}')])

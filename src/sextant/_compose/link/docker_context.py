@@ -1,6 +1,7 @@
 """Makes a context of Docker's client that names the engine, and selects it, as ``docker context`` would."""
 
 import json
+import os
 import stat
 from pathlib import Path
 
@@ -29,9 +30,16 @@ def use_context(host: str) -> str:
     )
     former = str(settings.get("currentContext") or "default")
     if former != NAME:
-        mode = stat.S_IMODE(settings_file.stat().st_mode) if settings_file.exists() else 0o600
-        write_atomic(settings_file, json.dumps(settings | {"currentContext": NAME}, indent="\t") + "\n", mode)
+        _rewrite(settings_file, json.dumps(settings | {"currentContext": NAME}, indent="\t") + "\n")
     return former
+
+
+def _rewrite(file: Path, text: str) -> None:
+    """Keep a file's mode and owner. Under ``sudo -E``, the user would otherwise lose the logins in it to root."""
+    before = file.stat() if file.exists() else None
+    write_atomic(file, text, stat.S_IMODE(before.st_mode) if before else 0o600)
+    if before and os.geteuid() == 0:
+        os.chown(file, before.st_uid, before.st_gid, follow_symlinks=False)
 
 
 def _is_ours(context: JSONObject, host: str) -> bool:
