@@ -144,3 +144,10 @@ def test_gradle_gets_an_image_that_exists_and_its_toolchain(shop, gradle, settin
     fill(shop, {"build.gradle": setting, "src/main/App.java": "class App { static void main(String[] a) {} }"})
     fill(shop, {"gradle/wrapper/gradle-wrapper.properties": f"gradle-{gradle}"})
     assert expected in generate_dockerfile(shop).text
+
+
+async def test_the_ignore_file_of_a_named_context_may_not_lead_outside(shop):
+    fill(shop, {"Dockerfile": "FROM scratch", "assets/a": "", "../other": ""})
+    (shop / "assets/.dockerignore").symlink_to("../../other")
+    with pytest.raises(OutsideProjectError):
+        await build(Source("shop", shop, BuildKind.DOCKERFILE, contexts={"assets": str(shop / "assets")}))

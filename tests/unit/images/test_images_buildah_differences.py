@@ -15,6 +15,7 @@ from sextant._docker.images.building import session
 from sextant._project.builds.building import BuildOptions, parse_dockerfile
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import read_project
+from sextant.images.building._context_copy import copy_sources
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile
@@ -216,3 +217,14 @@ async def test_the_classic_api_gives_buildah_the_nodes_runc(monkeypatch):
         async with session._worker(daemon):
             pass
     assert start.call_args.kwargs["env"]["BUILDAH_RUNTIME"] == sys.executable
+
+
+def test_the_copy_of_a_context_keeps_the_modes_of_the_folders_above_a_source(tmp_path):
+    folder, copy = tmp_path / "context", tmp_path / "copy"
+    for name in ("a/b/file", "ignored/below/file"):
+        (folder / name).parent.mkdir(parents=True)
+        (folder / name).touch()
+    (folder / "a").chmod(0o711)
+    (folder / "a/b").chmod(0o777)
+    copy_sources(folder, ["*/*/file"], copy, DockerIgnore(folder, ["ignored"]))
+    assert [(copy / name).stat().st_mode & 0o777 for name in ("a", "a/b")] == [0o711, 0o777]

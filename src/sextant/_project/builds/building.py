@@ -174,9 +174,10 @@ def check_source(source: Source, boundary: Boundary) -> None:
     """
     directory, dockerfile = boundary.check(source.directory, "the source folder"), _dockerfile_of(source)
     names = _BUILD_FILES if source.kind is BuildKind.DOCKERFILE else BUILD_INPUTS
-    files = (dockerfile, Path(f"{dockerfile}.dockerignore"), *(directory / name for name in names))
+    files = [dockerfile, Path(f"{dockerfile}.dockerignore"), *(directory / name for name in names)]
     for folder in source.context_folders:
         boundary.check(folder, "the additional build context")
+        files.append(folder / ".dockerignore")
     for file in filter(os.path.lexists, files):
         boundary.check(file, "the file")
     if source.kind is BuildKind.RECIPE:

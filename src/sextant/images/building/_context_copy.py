@@ -27,6 +27,12 @@ def copy_sources(context: Path, sources: Iterable[str], destination: Path, ignor
     for path in paths:
         if paths.isdisjoint(path.parents):
             copy_visible(path, destination / path.relative_to(context), ignore)
+    folders_above = {folder for path in paths for folder in path.relative_to(context).parents[:-1]}
+    for folder in sorted(folders_above, reverse=True):  # COPY --parents puts them into the image
+        status = (context / folder).lstat()
+        if stat.S_ISDIR(status.st_mode) and (destination / folder).resolve() == destination.resolve() / folder:
+            with contextlib.suppress(FileNotFoundError):  # it is ignored
+                (destination / folder).chmod(stat.S_IMODE(status.st_mode))
     destination.chmod(0o755)  # as in BuildKit, so that any user can read a mount of it
 
 
