@@ -387,6 +387,7 @@ def test_the_cache_is_measured_and_pruned_by_every_command(engine, name):
     succeeds(engine, "build .", folder)
     (record,) = (record for record in cache_records(engine) if name in record["Description"])
     assert record["Size"] >= 1_000_000
+    assert engine.ok("POST", "/build/prune", all=1, filters={"label": ["a=b"]})["CachesDeleted"] is None
     pruned = engine.ok("POST", "/build/prune", all=1, filters={"id": [record["ID"]]})
     assert pruned == {"CachesDeleted": [record["ID"]], "SpaceReclaimed": record["Size"]}
     assert "deleted BuildKit's cache" in engine.cluster.sextant("image prune").out

@@ -73,7 +73,7 @@ async def prune_build_cache(call: Call) -> Reply:
     filters = call.filters((*buildah_cache.PRUNE_FILTERS, *_RECORD_FILTERS))
     kept_bytes = call.integer("keep-storage") or 0
     deleted: dict[str, int] = {}
-    if await engine.buildkit_programs.has_cache():
+    if filters.matches_labels({}) and await engine.buildkit_programs.has_cache():  # no record has a label
         fields = {name: filters.get(name) for name in _RECORD_FILTERS if filters.get(name)}
         selection = cache.Selection(fields, filters.until(engine.daemon.now()), kept_bytes, call.flag("all"))
         deleted = await cache.prune((await engine.relay()).buildkit, selection)
