@@ -107,7 +107,7 @@ def test_without_buildkit_a_build_names_the_cause_and_the_remedy(tmp_path):
     with engine_with(programs=tmp_path) as engine:
         folder = project(engine, f"FROM {IMAGE}")
         failed = docker(engine, "build .", folder)
-        for part in ("not of version 0.26 or later", f"{BUILDKIT_IMAGE} could not be pulled", "DOCKER_BUILDKIT=0"):
+        for part in ("not of version 0.31.2 or later", f"{BUILDKIT_IMAGE} could not be pulled", "DOCKER_BUILDKIT=0"):
             assert part in failed.err
         requests = (engine.cluster.root / "registry.log").read_text().count("moby/buildkit")
         assert engine.ok("GET", "/sextant/builder")["Name"] == "buildah"

@@ -220,3 +220,11 @@ def test_a_folder_as_context_is_refused_without_buildkit(engine):
     result = attempt(engine, folder, "compose --yes build", SEXTANT_BUILDER="buildah")
     assert result.code
     assert "uses the additional context busybox, which needs BuildKit: SEXTANT_BUILDER is buildah" in result.err
+
+
+def test_a_project_cannot_give_its_image_the_name_of_the_clusters_builder(engine):
+    folder = compose_project(engine, "FROM scratch\nCOPY version /", {"tags": ["moby/buildkit:v9.0.0"]})
+    result = attempt(engine, folder, "compose --yes build")
+    assert result.code
+    assert "a built image cannot be called moby/buildkit:v9.0.0" in result.err
+    assert "moby/buildkit:v9" not in sextant(engine, folder, "image ls")

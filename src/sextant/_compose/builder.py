@@ -2,10 +2,12 @@
 
 import asyncio
 import enum
+import re
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from sextant._compose.options import ServiceOptions
+from sextant._docker import buildkit
 from sextant._project.builds.building import Artifact, parse_dockerfile
 from sextant._project.builds.release import Release
 from sextant._project.builds.updates import UpdateRecorder
@@ -60,6 +62,8 @@ class ServiceBuilder(ReleaseBuilder):
                 self._services[one.source].append(key)
         if not last:
             pending = [source for source in pending if not await self._reuse(source, release)]
+        for source in pending:
+            _refuse_names_of_buildkit([*self._images(source), *self._tags(source)])
         while pending:
             due = [source for source in pending if not self._starts_from(source, pending)] or pending
             part = replace(release, project=replace(release.project, sources=due))  # it shares the dictionaries
@@ -68,6 +72,10 @@ class ServiceBuilder(ReleaseBuilder):
 
     def _images(self, source: Source) -> list[str]:
         return list(dict.fromkeys(map(self._definition.image, self._services[source.name])))
+
+    def _tags(self, source: Source) -> list[str]:
+        services = (self._definition.services[key] for key in self._services[source.name])
+        return [tag for service in services for tag in service.get("build", {}).get("tags", ())]
 
     def _starts_from(self, source: Source, others: list[Source]) -> bool:
         names = {name.removesuffix(":latest") for other in others if other != source for name in self._images(other)}
@@ -107,9 +115,18 @@ class ServiceBuilder(ReleaseBuilder):
         """Give the node the image under Compose's names too, in one call."""
         keys = [key for source in sources for key in self._services[source.name]]
         names = [*map(self._definition.node_image, keys), *map(self._definition.image, keys)]
-        names += [tag for key in keys for tag in self._definition.services[key].get("build", {}).get("tags", ())]
+        names += [tag for source in sources for tag in self._tags(source)]
         if self.target.registry:
             await super()._deliver(image, sources)
         else:
             names[:0] = [self.target.image_name(source.name, image) for source in sources]
         await self._node.load(image, *(str(parse_reference(name)) for name in names))
+
+
+def _refuse_names_of_buildkit(names: list[str]) -> None:
+    """Keep a project from passing its image off as this or a later release of BuildKit, which the engine would run."""
+    for name in names:
+        if re.match(rf"docker\.io/{buildkit.REPOSITORY}:v\d", str(parse_reference(name))):
+            raise DevError(
+                f"a built image cannot be called {name}, as the cluster takes its builder from that: choose another tag"
+            )

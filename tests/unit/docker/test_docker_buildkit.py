@@ -1,9 +1,13 @@
-"""The engine's edits of BuildKit's requests, and the translation of the node's registries."""
+"""The engine's edits of BuildKit's requests, and the programs and settings with which it runs BuildKit."""
 
+import shutil
+import subprocess
 import tomllib
 from types import SimpleNamespace
 
-from sextant._docker.buildkit import exports, settings
+import pytest
+
+from sextant._docker.buildkit import exports, process, programs, settings
 from sextant._docker.buildkit.protocol import MESSAGES, read_map, write_map
 from sextant.runtime.config import RuntimeConfig
 from tests.support.docker.images import write
@@ -67,3 +71,24 @@ def test_mirrors_and_certificates_are_translated(tmp_path, caplog):
     assert {name for name, table in tables.items() if table["http"]} == {"second.test:5000", "plain.test"}
     assert {name for name, table in tables.items() if table["insecure"]} == {"plain.test"}
     assert "untrusted.test" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("version", "is_used"), [("v0.26.0", False), ("v0.31.1", False), ("v0.31.2", True), ("0.35.1+ds1", True)]
+)
+async def test_a_release_with_known_escapes_from_its_sandbox_is_not_used(tmp_path, monkeypatch, version, is_used):
+    for name in ("buildkitd", "buildctl"):
+        (tmp_path / name).write_text(f"#!/bin/sh\necho buildkitd github.com/moby/buildkit {version} abc\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("SEXTANT_BUILDER", raising=False)
+    daemon = SimpleNamespace(directory=tmp_path, metadata=SimpleNamespace(images=SimpleNamespace(find=lambda _: None)))
+    assert await programs.Programs(daemon).is_at_hand() == is_used
+
+
+@pytest.mark.skipif(not shutil.which("ssh"), reason="ssh is not installed")
+def test_git_gets_none_of_the_keys_in_the_users_home(tmp_path):
+    environment = {"PATH": process._path_with_keyless_ssh(tmp_path / "bin"), "HOME": "/dev/null"}
+    command = ["sh", "-c", "ssh -F /dev/null -G example.invalid"]  # -G only prints the settings
+    printed = subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
+    assert [line for line in printed.splitlines() if line.startswith("identityfile")] == ["identityfile none"]

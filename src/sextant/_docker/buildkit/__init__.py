@@ -12,3 +12,6 @@ it, and ``service`` decides when it runs. The ``relay`` passes all calls on unch
 build: ``exports`` brings the result to the node, ``policy`` has the base images checked, and ``shared_keys`` keeps
 contexts apart. ``upgrades``, ``builds`` and ``cache`` serve the routes of the Engine API.
 """
+
+REPOSITORY = "moby/buildkit"
+"""The engine runs the programs of this repository's pinned release on the machine itself, not in a container."""

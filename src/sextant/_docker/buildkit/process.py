@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+import shlex
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -16,7 +17,7 @@ from sextant._docker.buildkit.settings import Paths
 from sextant._docker.daemon import Daemon
 from sextant.foundation._waiting import Patience
 from sextant.foundation.clock import Clock, timeout
-from sextant.foundation.programs import started_program
+from sextant.foundation.programs import find_program, started_program
 from sextant.images.building._secrets import short_path
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.limits import ClientLimits, H2Limits
@@ -63,6 +64,7 @@ async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> Asyn
     launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
     async with AsyncExitStack() as stack:
         temporary = stack.enter_context(short_path(paths.temporary))  # it has the sockets of SSH mounts
+        environment["PATH"] = await asyncio.to_thread(_path_with_keyless_ssh, temporary / "bin")
         starting = started_program(
             *(*launcher, program, "--config", str(paths.settings)),
             own_group=True,
@@ -92,6 +94,20 @@ def _prepare(daemon: Daemon, settings: str) -> None:
     cni.install(paths)
     if daemon.context.findings.clamps.is_rootless:
         private_folders.cover(daemon.context.config.root)
+
+
+def _path_with_keyless_ssh(folder: Path) -> str:
+    """Return a PATH on which ``ssh`` has only the keys that a build forwards. Its wrapper is put into ``folder``.
+
+    BuildKit fetches the submodules of any Git repository that a Dockerfile adds. For one with an SSH address, ``ssh``
+    would log in with the keys in the home of the node's user, which it finds whatever ``$HOME`` says.
+    """
+    folder.mkdir()
+    ssh = find_program("ssh")
+    command = f'exec {shlex.quote(ssh)} -o IdentityFile=none "$@"' if ssh else "echo 'ssh: not found' >&2; exit 127"
+    (folder / "ssh").write_text(f"#!/bin/sh\n{command}\n")
+    (folder / "ssh").chmod(0o755)
+    return f"{folder}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
 
 
 async def _log_output(output: asyncio.StreamReader) -> str:

@@ -7,6 +7,7 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from sextant._docker.buildkit import REPOSITORY
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import UnsupportedError
 from sextant.foundation.clock import timeout
@@ -21,11 +22,14 @@ if TYPE_CHECKING:
     from sextant.runtime.image.transfer import Transfer
 
 RELEASE = "v0.35.1"
-IMAGE = f"moby/buildkit:{RELEASE}"
-_OLDEST = (0, 26)
-"""An older BuildKit ignores the session through which image policies apply."""
+IMAGE = f"{REPOSITORY}:{RELEASE}"
+_OLDEST = (0, 31, 2)
+"""In older releases, a Dockerfile or its front end can reach the machine's files, or leave the steps' sandbox.
+
+The features alone would need 0.27, in which an image policy's session can first pin a tag to a digest.
+"""
 _NAMES = ("buildkitd", "buildctl")
-_VERSION = re.compile(r" v?((\d+)\.(\d+)\.\S+)")
+_VERSION = re.compile(r" v?((\d+)\.(\d+)\.(\d+)\S*)")
 _RESOLVE_SECONDS = 15.0
 _DOWNLOAD_SECONDS = 1800.0
 _RETRY_SECONDS = 600.0
@@ -128,8 +132,8 @@ class Programs:
             except SextantError as error:
                 return f"{daemon} does not run: {one_sentence(error)}"
         version = _VERSION.search(self._versions[key])
-        if version is None or (int(version[2]), int(version[3])) < _OLDEST:
-            return f"{daemon} is not of version {_OLDEST[0]}.{_OLDEST[1]} or later"
+        if version is None or tuple(map(int, version.group(2, 3, 4))) < _OLDEST:
+            return f"{daemon} is not of version {'.'.join(map(str, _OLDEST))} or later"
         return Installation(daemon, client, f"v{version[1]}")
 
     async def _install(self) -> None:
