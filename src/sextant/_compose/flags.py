@@ -43,6 +43,10 @@ class Flag(NamedTuple):
     def long_name(self) -> str:
         return next(name for name in self.names.split() if name.startswith("--"))
 
+    @property
+    def long_name(self) -> str:
+        return next(name for name in self.names.split() if name.startswith("--"))
+
 
 class Argument(NamedTuple):
     """A positional argument. It is required if its field has no default."""
@@ -77,7 +81,7 @@ def declaration_of(field: "dataclasses.Field[Any]") -> Flag | Argument | None:
 
 
 def refuse_excluded_flags(options: "DataclassInstance") -> None:
-    given = dict(_given_flags(options))
+    given = _given_flags(options)
     for flag in given.values():
         for other in flag.excludes.split():
             if other in given:
@@ -85,16 +89,19 @@ def refuse_excluded_flags(options: "DataclassInstance") -> None:
 
 
 def refuse_flags_that_need_a_file(options: "DataclassInstance") -> None:
-    for _, flag in _given_flags(options):
+    for flag in _given_flags(options).values():
         if flag.needs_file:
             raise RefusalError(f"{flag.long_name} needs a Compose file")
 
 
-def _given_flags(options: "DataclassInstance") -> Iterator[tuple[str, Flag]]:
+def _given_flags(options: "DataclassInstance") -> dict[str, Flag]:
+    """Return the flags that have a value, by the names of their fields."""
+    given = {}
     for field in dataclasses.fields(options):
         declaration = declaration_of(field)
         if isinstance(declaration, Flag) and getattr(options, field.name):
-            yield field.name, declaration
+            given[field.name] = declaration
+    return given
 
 
 def wants_terminal(*, tty: bool | None, no_tty: bool | None, reads_stdin: bool) -> bool:

@@ -1,22 +1,33 @@
-"""The refusals that follow from the declarations of flags."""
+"""The records in which Compose's commands declare their flags."""
 
-from dataclasses import dataclass
+import dataclasses
 from typing import Annotated
 
 import pytest
 
 from sextant._compose.errors import RefusalError
-from sextant._compose.flags import Flag, refuse_excluded_flags, refuse_flags_that_need_a_file
-
-
-@dataclass(frozen=True)
-class Options:
-    only_ids: Annotated[bool, Flag("-q --quiet")] = True
-    only_names: Annotated[bool, Flag("--names", excludes="only_ids", needs_file=True)] = True
+from sextant._compose.flags import Flag, declaration_of, refuse_excluded_flags
+from sextant.cli._compose.parsing import Verb
+from sextant.cli._compose.syntax import compose
 
 
 def test_a_refusal_names_the_flags_and_not_their_fields():
-    with pytest.raises(RefusalError, match=r"^--names and --quiet are incompatible"):
+    @dataclasses.dataclass
+    class Options:
+        only_names: Annotated[bool, Flag("-n --names", excludes="is_quiet")] = True
+        is_quiet: Annotated[bool, Flag("-q --quiet")] = True
+
+    with pytest.raises(RefusalError, match=r"^--names and --quiet are incompatible$"):
         refuse_excluded_flags(Options())
-    with pytest.raises(RefusalError, match=r"^--names needs a Compose file"):
-        refuse_flags_that_need_a_file(Options())
+
+
+def test_what_a_flag_excludes_is_another_flag_of_a_command_that_has_it():
+    wanted, found = set(), set()
+    for verb in compose.commands.values():
+        fields = dataclasses.fields(verb._load().options) if isinstance(verb, Verb) else ()
+        flags = {one.name: declaration_of(one) for one in fields if isinstance(declaration_of(one), Flag)}
+        pairs = {(name, other) for name, flag in flags.items() for other in flag.excludes.split()}
+        wanted |= pairs
+        found |= {pair for pair in pairs if pair[1] in flags}
+    assert ("detach", "watch") in found
+    assert wanted - found == set()
