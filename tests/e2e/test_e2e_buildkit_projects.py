@@ -228,3 +228,10 @@ def test_a_project_cannot_give_its_image_the_name_of_the_clusters_builder(engine
     assert result.code
     assert "a built image cannot be called moby/buildkit:v9.0.0" in result.err
     assert "moby/buildkit:v9" not in sextant(engine, folder, "image ls")
+
+
+def test_a_step_cannot_leave_a_build_without_a_network(engine):
+    folder = compose_project(engine, f"FROM {IMAGE}\nRUN --network=host ip link show sextant0", {"network": "none"})
+    result = attempt(engine, folder, "compose --yes build", SEXTANT_BUILDER="buildkit")
+    assert result.code
+    assert "network.host is not allowed" in result.err

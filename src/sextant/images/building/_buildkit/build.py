@@ -69,6 +69,8 @@ class BuildKitBuild:
         steps = [step for stage in self._dockerfile.needed_stages() for step in stage.instructions]
         if not self._triggers and not any(step.keyword in ("RUN", "ADD") for step in steps):
             return False
+        if any("--network=host" in step.flags for step in steps):
+            return True
         texts = [str(step) for step in steps if step.keyword in ("RUN", "ADD", "ARG", "ENV")]
         texts += self._dockerfile.build_args.values()
         texts += [value if "://" in value else f"://{value}" for value in self._proxies_and_registries()]
@@ -157,4 +159,5 @@ def _options(dockerfile: Dockerfile, cache: BuildCache, *, is_on_host: bool) -> 
         options["add-hosts"] = ",".join(hosts)
     if not cache.reuses_steps:
         options["no-cache"] = ""
-    return ["--allow=network.host", *(f"--opt={name}={value}" for name, value in options.items())]
+    entitlements = [] if network == "none" else ["--allow=network.host"]  # RUN --network=host would override "none"
+    return [*entitlements, *(f"--opt={name}={value}" for name, value in options.items())]
