@@ -239,7 +239,7 @@ def test_logins_come_from_the_client(engine, behind_gate):
 
 
 async def solve(engine, request):
-    channel = GrpcChannel(f"unix://{Layout(engine.cluster.data_dir).buildkit_socket}")
+    channel = GrpcChannel(f"unix://{Layout(engine.cluster.data_dir).run / 'buildkit.sock'}")
     try:
         await channel.unary(f"{CONTROL}/Solve", request.SerializeToString(), timeout_seconds=60)
     finally:

@@ -146,11 +146,6 @@ class Layout:
     def docker_socket(self) -> Path:
         return self.run / "docker.sock"
 
-    @property
-    def buildkit_socket(self) -> Path:
-        """Where the engine relays BuildKit's API, once a client has asked for the builder."""
-        return self.run / "buildkit.sock"
-
     def create(self) -> "Layout":
         """Create the data directory and its subdirectories, accessible only to their owner."""
         import shlex  # here and below: every client command loads this module, to find the kubeconfig
