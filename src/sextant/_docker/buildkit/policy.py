@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 _CHECK = "/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy"
 _IMAGE_SCHEME = "docker-image://"
+_BLOB_SCHEME = "docker-image+blob://"
 _ALLOW, _CONVERT = 0, 2
 _UNKNOWN_IMAGE = f"sha256:{'0' * 64}"
 _POLICY_VERIFIER = "policy"
@@ -94,12 +95,14 @@ class _Verifier:
     async def _decide(self, request: Message) -> Message:
         response = MESSAGES["PolicyResponse"]
         source = request.resolved.source
-        if not source.identifier.startswith(_IMAGE_SCHEME):
+        if not source.identifier.startswith((_IMAGE_SCHEME, _BLOB_SCHEME)):
             return response(decision={"action": _ALLOW})
         if self._is_restricted is None:
             self._is_restricted = await _restricts_images(self._daemon)
         if not self._is_restricted:  # so that BuildKit does not blame a policy for an image that it cannot find
             return response(decision={"action": _ALLOW})
+        if source.identifier.startswith(_BLOB_SCHEME):  # a policy judges an image's signatures, and a layer has none
+            raise ForbiddenError(f"a build cannot read {source.identifier} while the cluster has image policies")
         image = parse_name(source.identifier.removeprefix(_IMAGE_SCHEME))
         if image.digest:
             await self._admit(image.with_digest(image.digest))
