@@ -103,3 +103,13 @@ def test_a_federated_histogram_with_a_label_le_has_no_label_twice(program):
     assert write(program, request.SerializeToString()) == 204
     _, page = program.fetch("/federate", {"match[]": "sizes"})
     assert b'sizes_bucket{exported_le="own",instance="",le="+Inf"} 0' in page
+
+
+def test_a_federated_label_le_does_not_take_the_name_of_another(program):
+    pairs = {"__name__": "both", "exported_le": "first", "le": "own"}
+    labels = [{"name": name, "value": value} for name, value in pairs.items()]
+    histogram = {"timestamp": NOW, "schema": -53, "count_int": 0, "custom_values": [1]}
+    request = V1["WriteRequest"](timeseries=[{"labels": labels, "histograms": [histogram]}])
+    assert write(program, request.SerializeToString()) == 204
+    _, page = program.fetch("/federate", {"match[]": "both"})
+    assert b'both_bucket{exported_le="first",exported_exported_le="own",instance="",le="+Inf"} 0' in page

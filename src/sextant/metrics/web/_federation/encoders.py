@@ -181,11 +181,16 @@ class TextEncoder(Encoder):
 
     def _label_text(self, sample: Sample) -> bytes:
         out = BytesWriter()
-        for pair in self._labels(sample):
+        pairs = list(self._labels(sample))
+        for pair in pairs:
             if len(out):
                 out.write(b",")
-            is_taken = sample.kind != _UNTYPED and pair[0] == "le"  # a histogram's buckets need that name
-            out.write(self._name("exported_le" if is_taken else pair[0]))
+            name = pair[0]
+            if name == "le" and sample.kind != _UNTYPED:  # a histogram's buckets need that name
+                taken = {other[0] for other in pairs}
+                while name in taken:
+                    name = f"exported_{name}"
+            out.write(self._name(name))
             out.write(b'="')
             out.write(_escaped(pair[1]).encode())
             out.write(b'"')
