@@ -13,7 +13,7 @@ SCRIPT = "set -e; mknod /tmp/null c 1 3; touch /tmp/a; chmod u+s /tmp/a; touch /
 
 
 def define(compose):
-    compose.define(app=service(SCRIPT, cap_add=["NET_ADMIN"], volumes=["./out:/out"]))
+    compose.define(app=service(SCRIPT, cap_add=["NET_ADMIN", "SETFCAP"], volumes=["./out:/out"]))
     return compose.folder / "out/done"
 
 

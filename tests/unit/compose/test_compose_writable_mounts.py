@@ -28,15 +28,16 @@ def terminal(*answers):
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (ASKS, True),
-        (f"privileged: true, {WRITES}", True),
+        (ASKS, False),
+        (f"privileged: true, {WRITES}", False),
+        (f"privileged: true, cap_add: [mknod], {WRITES}", True),
         (f"cap_add: [SETFCAP], {WRITES}", True),
         (f"cap_add: [CHOWN], {WRITES}", False),
         (WRITES, False),
         ("cap_add: [NET_ADMIN], volumes: ['./etc:/etc/a:ro']", False),
     ],
 )
-def test_yes_approves_only_a_service_that_asks_for_capabilities(tmp_path, text, expected):
+def test_yes_approves_only_a_service_that_names_a_withheld_capability(tmp_path, text, expected):
     assert is_unrestricted(Project(tmp_path), text, Trust(approves_all=True)) == expected
 
 
@@ -44,6 +45,7 @@ def test_without_a_terminal_the_service_starts_restricted_and_the_rule_is_named(
     project = Project(tmp_path)
     assert not is_unrestricted(project, ASKS, Trust())
     assert "service a: a writable bind mount takes away SETFCAP, MKNOD" in project.said[-1]
+    assert "list SETFCAP in its cap_add, and run" in project.said[-1]
 
 
 @pytest.mark.parametrize("answer", [True, False])

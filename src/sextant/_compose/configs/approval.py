@@ -88,7 +88,8 @@ def approve(
     asyncio.run(approver.decide(concerns))
     for service in filter(_is_hindered_by_mount, services):
         wanted = _concern(service, service.privileges).obj["spec"], service.extension["Mounts"]
-        for warning in asyncio.run(approve_container(approver, service.key, wanted, service.extension)):
+        added = service.host_config.get("CapAdd", ())
+        for warning in asyncio.run(approve_container(approver, service.key, wanted, added, service.extension)):
             progress(f"warning: {warning}")
     for service in services:
         _admit(service)

@@ -1,10 +1,11 @@
 """The approval that lifts the restrictions of a writable bind mount, which ``runtime.spec.shared_folders`` has.
 
 Only a service whose file asks for capabilities can get it. It runs without the approval too, so the question is only
-put after another one: a project that starts without a question keeps doing so.
+put after another one: a project that starts without a question keeps doing so. Scripts have long passed ``--yes`` for
+other privileges, so that flag gives this one only to a service whose ``cap_add`` names ``SETFCAP`` or ``MKNOD``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from sextant._project.manifests.workloads import section
 from sextant._project.trust.approval import Approver
@@ -12,19 +13,17 @@ from sextant._project.trust.review import Concern
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import SHARED_FOLDERS, UNRESTRICTED_FOLDERS, listed_names
 from sextant.foundation.jsonio import JSONObject
-from sextant.runtime.spec._restricted_capabilities import may_need_more
+from sextant.runtime.spec._restricted_capabilities import may_need_more, names_withheld
 
 _REQUEST = "asks to leave set-user-ID programs, file capabilities and devices in its writable bind mounts"
-_REFUSAL = (
-    "service {name}: a writable bind mount takes away SETFCAP, MKNOD and the set-user-ID bit. "
-    "If it needs them, {remedy}"
-)
 
 
-async def approve_container(approver: Approver, name: str, definition: object, extension: JSONObject) -> list[str]:
+async def approve_container(
+    approver: Approver, name: str, definition: object, added: Collection[str], extension: JSONObject
+) -> list[str]:
     """Lift the restrictions in the ``extension`` of a service's containers if it is approved. Return the warnings."""
-    if not await _is_granted(approver, {"kind": "Service", "metadata": {"name": name}, "spec": definition}):
-        return [_REFUSAL.format(name=name, remedy=f"run 'sextant compose --yes up --force-recreate {name}'")]
+    if not await _is_granted(approver, {"kind": "Service", "metadata": {"name": name}, "spec": definition}, added):
+        return [_refusal(name, added, f"run 'sextant compose --yes up --force-recreate {name}'")]
     section(extension, "PodAnnotations")[UNRESTRICTED_FOLDERS] = "true"
     return []
 
@@ -42,10 +41,11 @@ async def approve_workloads(approver: Approver, workloads: Iterable[JSONObject])
         template = pod_template(workload)
         if template is None or not _is_wanted_by(template):
             continue
-        if await _is_granted(approver, workload):
+        added = _added_capabilities(template)
+        if await _is_granted(approver, workload, added):
             section(template, "metadata", "annotations")[UNRESTRICTED_FOLDERS] = "true"
         else:
-            warnings.append(_REFUSAL.format(name=workload["metadata"]["name"], remedy="add --yes"))
+            warnings.append(_refusal(workload["metadata"]["name"], added, "add --yes"))
     approver.has_asked = False  # a later round of the watch loop does not ask again
     return warnings
 
@@ -54,13 +54,25 @@ def _is_wanted_by(template: JSONObject) -> bool:
     container = template["spec"]["containers"][0]
     shared = listed_names(template, SHARED_FOLDERS)
     writes = any(mount["name"] in shared and not mount.get("readOnly") for mount in container.get("volumeMounts", ()))
-    context = container.get("securityContext") or {}
-    added = (context.get("capabilities") or {}).get("add") or ()
-    return writes and may_need_more(added, is_privileged=bool(context.get("privileged")))
+    is_privileged = bool((container.get("securityContext") or {}).get("privileged"))
+    return writes and may_need_more(_added_capabilities(template), is_privileged=is_privileged)
 
 
-async def _is_granted(approver: Approver, subject: JSONObject) -> bool:
+def _added_capabilities(template: JSONObject) -> list[str]:
+    context = template["spec"]["containers"][0].get("securityContext") or {}
+    return list((context.get("capabilities") or {}).get("add") or ())
+
+
+def _refusal(service: str, added: Collection[str], remedy: str) -> str:
+    first_step = "" if names_withheld(added) else "list SETFCAP in its cap_add, and "
+    return (
+        f"service {service}: a writable bind mount takes away SETFCAP, MKNOD and the set-user-ID bit. "
+        f"If it needs them, {first_step}{remedy}"
+    )
+
+
+async def _is_granted(approver: Approver, subject: JSONObject, added: Collection[str]) -> bool:
     # The extra key keeps this approval apart from the one of the subject's other privileges.
     concern = Concern(subject | {"approval": UNRESTRICTED_FOLDERS}, _REQUEST, needs_approval=True)
-    is_decided = approver.trust.approves_all or approver.has_approved(concern)
-    return (is_decided or approver.has_asked) and await approver.grants(concern)
+    may_grant = names_withheld(added) if approver.trust.approves_all else approver.has_asked
+    return (may_grant or approver.has_approved(concern)) and await approver.grants(concern)
