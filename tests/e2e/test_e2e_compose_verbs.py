@@ -516,7 +516,26 @@ def test_an_attached_up_of_manifests_prints_from_the_first_line_and_has_a_jobs_e
     spec = json.dumps({"template": {"spec": pod}})
     manifest = f"apiVersion: batch/v1\nkind: Job\nmetadata: {{name: task}}\nspec: {spec}\n"
     (compose.folder / "k8s/task.yaml").write_text(manifest)
-    assert "| at once" in compose("up --exit-code-from task").out
+    done = compose("up --exit-code-from task")
+    assert "| at once" in done.out
+    assert "Starting" not in done.err
+
+
+def test_ctrl_c_stops_manifests_that_are_not_ready_yet(compose):
+    main = {"name": "main", "image": IMAGE, "command": ["sleep", "inf"]}
+    main["readinessProbe"] = {"exec": {"command": ["false"]}}
+    labels = {"app": "slow"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [main], "terminationGracePeriodSeconds": 0}}
+    spec = json.dumps({"selector": {"matchLabels": labels}, "template": template})
+    (compose.folder / "k8s").mkdir()
+    manifest = f"apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: slow}}\nspec: {spec}\n"
+    (compose.folder / "k8s/slow.yaml").write_text(manifest)
+    with compose.cluster.running(compose.command("up")) as process:
+        listing = compose.command("ps --status running --services")
+        until(lambda: compose.cluster.run(listing).out == "slow\n", 240)
+        process.send_signal(signal.SIGINT)
+        assert process.wait(120) == 130
+    assert compose.states() == {"slow": "exited"}
 
 
 def test_wait_has_the_exit_code_of_a_detached_run_with_rm(compose, form):

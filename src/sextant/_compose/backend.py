@@ -57,6 +57,8 @@ class Service(NamedTuple, Generic[C]):
     is_job: bool = False
     is_indivisible: bool = False
     """Whether its containers can only be removed together."""
+    is_started: bool = False
+    """Whether ``create`` has started it, or has found it up to date, so that nothing is left to start."""
 
     @property
     def is_one_off(self) -> bool:
@@ -138,6 +140,8 @@ class Backend(Lifecycle[C], Protocol[C]):
     """One project in one form."""
 
     ps_headers: Mapping[str, str]
+    may_start_in_create: bool
+    """Whether an interrupted ``create`` may leave services running."""
 
     # --- looking ------------------------------------------------------------------------------------------------------
 

@@ -72,10 +72,16 @@ def up(settings: Settings, options: UpOptions) -> int | None:
         if options.watch:
             _watch_attached(backend, options)
             return None
-        services = backend.create(options)
+        is_attached = not (options.detach or options.wait or options.no_start)
+        try:
+            services = backend.create(options)
+        except KeyboardInterrupt:
+            if is_attached and backend.may_start_in_create:
+                _stop_after_interruption(backend, options)
+            raise
         if options.no_start or (definition and not definition.services):
             return None
-        if not (options.detach or options.wait):
+        if is_attached:
             return AttachedUp(backend, options, services).run()
         starter = Starter(backend, services)
         starter.start(options.wait_timeout)
@@ -122,13 +128,13 @@ def _watch_attached(backend: Backend[C], options: UpOptions) -> None:
         backend.watch(options, printer, starts=True, keeps_dependencies=False)
     except KeyboardInterrupt:
         if not options.is_dev:
-            _stop_after_watching(backend, options)
+            _stop_after_interruption(backend, options)
         raise
     finally:
         has_ended.set()
 
 
-def _stop_after_watching(backend: Backend[C], options: UpOptions) -> None:
+def _stop_after_interruption(backend: Backend[C], options: UpOptions) -> None:
     """Stop the named services, also those whose start is under way. Another interruption kills them."""
     project = backend.project
     project.output.event("Compose", "Stopping", "Gracefully Stopping... press Ctrl+C again to force")

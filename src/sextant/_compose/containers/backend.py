@@ -30,6 +30,7 @@ class ContainerBackend(ContainerLifecycle):
     """See ``Backend`` for what each method promises."""
 
     ps_headers: Mapping[str, str] = describing.PS_HEADERS
+    may_start_in_create = False
     _convergence: "Convergence"
     """That of the last ``create``, which knows how to make a one-off."""
 

@@ -94,6 +94,8 @@ class Starter(Generic[C]):
         service, output = self.services[name], self._project.output
         self.wait_for(self.graph[name], wait_seconds)
         self._raise_if_cancelled()
+        if service.is_started:
+            return
         for container in service.containers:
             if container.state != "running":
                 output.event("Container", container.name, "Starting")

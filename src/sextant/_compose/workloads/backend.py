@@ -38,6 +38,7 @@ class WorkloadBackend(WorkloadLifecycle):
     """
 
     ps_headers: Mapping[str, str] = CONTAINER_HEADERS
+    may_start_in_create = True
 
     def __init__(
         self, cluster: BlockingSession, hand_over: "HandOver | None" = None, inherited: Collection[str] = ()
@@ -199,8 +200,7 @@ class WorkloadBackend(WorkloadLifecycle):
                 session.output.progress("note: this runs the deployed image; --build takes up the edits since then")
         for service in running:
             session.report(service, "Running")
-        self._settled = {service.name for service in running}
-        return self._as_services(running)
+        return [service._replace(is_started=True) for service in self._as_services(running)]
 
     def _deploy_folder(self, creation: "Creation") -> list[Service[Container]]:
         """Deploy a project without a Compose file. That also starts it, in the order of its manifests."""
@@ -213,9 +213,7 @@ class WorkloadBackend(WorkloadLifecycle):
         if creation.one_off:
             self.call(self.project.require([creation.one_off]))
             self._one_off_objects = [self.call(self._require(creation.one_off)).workload]
-        services = self.services()
-        self._settled = {service.name for service in services}
-        return [service._replace(dependencies={}) for service in services]
+        return [service._replace(dependencies={}, is_started=True) for service in self.services()]
 
     # --- starting and ending ------------------------------------------------------------------------------------------
 

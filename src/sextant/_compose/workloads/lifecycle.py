@@ -46,8 +46,6 @@ class WorkloadLifecycle:
         self._cluster = cluster
         self._pending: PendingStart | None = None
         self._deployment: SuspendedDeployment | None = None
-        self._settled: set[str] = set()
-        """The services that ``create`` has started itself, or has found running."""
         self._one_off_objects: list[JSONObject] = []
         """The workload of the one-off that ``create`` has prepared for, and then its Services."""
         self._has_saved_files = False
@@ -70,8 +68,7 @@ class WorkloadLifecycle:
         self._resume_deployment(None)
 
     def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
-        if service.name not in self._settled:
-            yield from self.call(self._start(service.name, raise_if_cancelled))
+        yield from self.call(self._start(service.name, raise_if_cancelled))
 
     def stop(self, service: Service[Container], grace_seconds: int | None) -> None:
         self.call(self._stop(service, grace_seconds))
