@@ -33,8 +33,6 @@ def compose_keys() -> str:
     return table(["Ignored with a warning", "Reason"], rows)
 
 
-
-
 def workload_limits() -> str:
     def with_code(text: str) -> str:
         """Mark flags, commands and what is in single quotes as code."""

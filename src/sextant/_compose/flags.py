@@ -12,7 +12,6 @@ import dataclasses
 import os
 import re
 import sys
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
@@ -38,10 +37,6 @@ class Flag(NamedTuple):
     """The fields that may not be set together with this one, separated by spaces."""
     needs_file: bool = False
     """Whether it is refused for a project without a Compose file."""
-
-    @property
-    def long_name(self) -> str:
-        return next(name for name in self.names.split() if name.startswith("--"))
 
     @property
     def long_name(self) -> str:
