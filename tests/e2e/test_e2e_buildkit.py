@@ -143,6 +143,17 @@ def test_layers_have_deletions_and_links_and_need_no_walk_of_the_base(engine, na
     assert "overlay differ" not in (engine.cluster.data_dir / "logs/node.log").read_text()
 
 
+@pytest.mark.parametrize("engine", [pytest.param("root", marks=pytest.mark.ci), "rootless"], indirect=True)
+def test_a_step_mounts_a_part_of_the_context_or_of_a_stage(engine, name):
+    dockerfile = f"""FROM {IMAGE} AS first
+    RUN mkdir /made && echo stage >/made/word
+    FROM {IMAGE}
+    RUN --mount=source=file,target=/file --mount=from=first,source=/made,target=/mnt cat /file /mnt/word >/both
+    """
+    succeeds(engine, f"build -t {name} .", project(engine, dockerfile, file="context "))
+    assert output_of(engine, name, "cat /both") == "context stage\n"
+
+
 def test_a_failed_step_is_shown_in_its_dockerfile(engine, name):
     dockerfile = f"FROM {IMAGE}\nRUN exit 3\n" + "# a long file makes long trailers\n" * 10_000
     failed = docker(engine, f"build -t {name} .", project(engine, dockerfile))

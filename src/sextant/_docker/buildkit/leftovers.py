@@ -11,7 +11,7 @@ from sextant._docker.buildkit import private_folders
 from sextant._docker.buildkit.runtime import Runtime
 from sextant._docker.buildkit.settings import Paths
 from sextant._docker.daemon import Daemon
-from sextant.foundation.trees import remove_tree
+from sextant.foundation.trees import remove_path, remove_tree
 from sextant.runtime.system.mounts import mount_points, unmount_tree
 
 
@@ -26,6 +26,7 @@ async def remove_leftovers(daemon: Daemon) -> None:
             await runtime.delete_staged_images()
     finally:
         await asyncio.to_thread(_unmount_all, paths)
+    await asyncio.to_thread(remove_path, paths.temporary)
     private_folders.uncover()
     for socket in (paths.daemon_socket, paths.trace_socket):
         socket.unlink(missing_ok=True)
@@ -34,5 +35,5 @@ async def remove_leftovers(daemon: Daemon) -> None:
 
 def _unmount_all(paths: Paths) -> None:
     for point in sorted(mount_points(), reverse=True):
-        if point.is_relative_to(paths.top):
+        if point.is_relative_to(paths.top) or point.is_relative_to(paths.temporary):
             unmount_tree(point)

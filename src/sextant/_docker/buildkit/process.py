@@ -18,7 +18,6 @@ from sextant._docker.daemon import Daemon
 from sextant.foundation._waiting import Patience
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.programs import find_program, started_program
-from sextant.images.building._secrets import short_path
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.limits import ClientLimits, H2Limits
 
@@ -61,10 +60,9 @@ async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> Asyn
     paths = Paths(daemon)
     await asyncio.to_thread(_prepare, daemon, settings)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN_VARIABLES)}
+    environment["PATH"] = await asyncio.to_thread(_path_with_keyless_ssh, paths.wrappers)
     launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
     async with AsyncExitStack() as stack:
-        temporary = stack.enter_context(short_path(paths.temporary))  # it has the sockets of SSH mounts
-        environment["PATH"] = await asyncio.to_thread(_path_with_keyless_ssh, temporary / "bin")
         starting = started_program(
             *(*launcher, program, "--config", str(paths.settings)),
             own_group=True,
@@ -72,7 +70,7 @@ async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> Asyn
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
-            env=environment | {"TMPDIR": str(temporary)},
+            env=environment | {"TMPDIR": str(paths.temporary)},
         )
         child = await stack.enter_async_context(starting)
         assert child.stdout is not None
@@ -89,11 +87,13 @@ async def running_buildkitd(daemon: Daemon, program: str, settings: str) -> Asyn
 
 def _prepare(daemon: Daemon, settings: str) -> None:
     paths = Paths(daemon)
-    paths.temporary.mkdir(parents=True)
+    paths.run.mkdir(parents=True)
     paths.settings.write_text(settings)
     cni.install(paths)
     if daemon.context.findings.clamps.is_rootless:
         private_folders.cover(daemon.context.config.root)
+    paths.temporary.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
+    paths.temporary.mkdir(mode=0o700, exist_ok=True)
 
 
 def _path_with_keyless_ssh(folder: Path) -> str:

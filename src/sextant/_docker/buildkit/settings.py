@@ -2,7 +2,9 @@
 
 import json
 import logging
+import os
 import re
+import zlib
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -37,7 +39,14 @@ class Paths:
         self.settings = self.run / "buildkitd.toml"
         self.plugins = self.run / "cni"
         self.network = self.run / "cni.json"
-        self.temporary = self.run / "tmp"
+        self.wrappers = self.run / "bin"
+        config = daemon.context.config
+        self.temporary = config.state_dir.resolve() / f"buildkit-{zlib.crc32(os.fsencode(config.root)):08x}"
+        """BuildKit's ``TMPDIR``, which is outside the data directory for two reasons.
+
+        The sockets of SSH mounts need a short path. And BuildKit refuses every mount with a ``source`` if the path has
+        a symbolic link.
+        """
         self.relay_socket = daemon.socket.with_name("buildkit.sock")
         self.daemon_socket = daemon.socket.with_name("buildkitd.sock")
         self.trace_socket = daemon.socket.with_name("bk-trace.sock")
