@@ -88,7 +88,7 @@ def publish_stand_in(engine):
 def test_the_programs_come_from_the_image(is_rootless):
     with engine_with(is_rootless=is_rootless, programs=None) as engine:
         publish_stand_in(engine)
-        assert "the first 'docker build' pulls it" in engine.ok("GET", "/sextant/builder", probe=1)["Reason"]
+        assert "the first build pulls it" in engine.ok("GET", "/sextant/builder", probe=1)["Reason"]
         assert engine.request("GET", "/_ping").headers["Builder-Version"] == "1"
         assert engine.ok("GET", "/system/df", type="build-cache")["BuildCache"] == []
         assert buildkit_processes(engine) == []
