@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.clusters import needs_node
+from tests.support.clusters import needs_node, until
 from tests.support.docker.images import IMAGE
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker"), pytest.mark.timeout(300)]
@@ -45,3 +45,27 @@ def test_without_root_a_ulimit_is_lowered_with_a_warning(rootless_docker):
     assert created["Warnings"][0].startswith(f"Ulimit nofile lowered to {hard}:")
     rootless_docker.ok("DELETE", f"/containers/{created['Id']}")
     assert rootless_docker.run("ulimit -Hn", HostConfig={"Ulimits": ulimits}).out == f"{hard}\n"
+
+
+@pytest.mark.parametrize(("end", "expected"), [("", b"line\n"), ("0", b"line\n"), ("0.0", b""), ("00", b"")])
+def test_only_a_plain_zero_sets_no_end_to_a_log(docker, end, expected):
+    container = docker.start("echo line")
+    docker.wait(container)
+    assert docker.request("GET", f"/containers/{container}/logs", stdout=1, until=end).streams[0] == expected
+    docker.ok("DELETE", f"/containers/{container}")
+
+
+def test_events_until_zero_end_at_once(docker):
+    reply = docker.request("GET", "/events", until="0")
+    assert (reply.status, reply.body) == (200, b"")
+
+
+def test_a_start_that_fails_at_a_network_keeps_the_count_of_restarts(docker):
+    docker.ok("POST", "/networks/create", {"Name": "brief"})
+    policy = {"Name": "on-failure", "MaximumRetryCount": 1}
+    container = docker.start("exit 3", HostConfig={"NetworkMode": "brief", "RestartPolicy": policy})
+    until(lambda: docker.inspect(container)["State"]["Status"] == "exited")
+    docker.ok("DELETE", "/networks/brief")
+    assert docker.request("POST", f"/containers/{container}/start").status == 404
+    assert docker.inspect(container)["RestartCount"] == 1
+    docker.ok("DELETE", f"/containers/{container}")

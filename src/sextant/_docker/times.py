@@ -47,6 +47,16 @@ def parse_unix_time(text: str) -> int:
     return int(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
 
 
+def parse_log_end(text: str) -> int | None:
+    """Read a log's ``until``. Only "" and "0" set no limit: to Docker, "0.0" is the start of 1970."""
+    return None if text in ("", "0") else parse_unix_time(text)
+
+
+def parse_events_end(text: str) -> int | None:
+    """Read the ``until`` of a stream of events. Only "" and "-1" set no limit."""
+    return None if text in ("", "-1") else parse_unix_time(text)
+
+
 def parse_time(text: str, now: int) -> int:
     """Read the value of the filter ``until``: a Unix time, a date, or a duration before ``now``."""
     if _UNIX_TIME.fullmatch(text):

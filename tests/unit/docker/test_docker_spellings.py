@@ -4,6 +4,7 @@ import pytest
 
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.filters import Filters
+from sextant._docker.images.changes import apply_changes
 from sextant._docker.model.decoding import decode, parse_json
 from sextant._docker.model.signals import parse_signal
 from sextant._docker.networks.network import NetworkRequest
@@ -34,3 +35,8 @@ def test_a_later_null_empties_a_map_but_not_a_text():
 def test_what_go_refuses_is_refused(body):
     with pytest.raises(InvalidParameterError, match="invalid JSON"):
         parse_json(body)
+
+
+def test_a_change_of_a_variable_leaves_entries_without_a_value_alone():
+    changed = apply_changes({"Env": ["", "UNSET", "A=1"]}, ["ENV A=2 B=3"])
+    assert changed["Env"] == ["", "UNSET", "A=2", "B=3"]

@@ -19,7 +19,7 @@ from sextant._docker.streams.logs import LogQuery, Message, details
 from sextant._docker.streams.stats import sample_stats
 from sextant._docker.streams.tasks import find_task, require_task
 from sextant._docker.streams.top import list_processes, validate_ps_arguments
-from sextant._docker.times import parse_unix_time
+from sextant._docker.times import parse_log_end, parse_unix_time
 from sextant.runtime.monitor.log import STDERR, STDOUT
 from sextant.wire.http.messages import RawStream, Reply, Response, UpgradeResponse, WebSocket, WebSocketResponse
 from sextant.wire.http.raw import RawConnection
@@ -83,7 +83,7 @@ async def logs(call: Call) -> Reply:
         streams,
         tail=int(call.text("tail")) if re.fullmatch(r"[0-9]{1,18}", call.text("tail")) else None,
         since=parse_unix_time(call.text("since")),
-        until=parse_unix_time(call.text("until")),
+        until=parse_log_end(call.text("until")),
         has_timestamps=call.flag("timestamps"),
         details=f"{details(container.config, container.host_config)} ".encode() if call.flag("details") else b"",
     )

@@ -11,7 +11,7 @@ from sextant._docker.api.builder import cache_usage
 from sextant._docker.api.calls import JSON_TYPE, Call, Routes, json_line, json_reply
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.events import Events, is_selected
-from sextant._docker.times import SECOND, format_time, parse_unix_time
+from sextant._docker.times import SECOND, format_time, parse_events_end, parse_unix_time
 from sextant.foundation.clock import call_later
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.platform import host_platform
@@ -147,8 +147,8 @@ async def events(call: Call) -> Reply:
 def stream_events(call: Call, source: Events) -> Reply:
     """Answer with the past and future events that the call selects."""
     daemon = call.engine.daemon
-    since, until = parse_unix_time(call.text("since")), parse_unix_time(call.text("until"))
-    if until and until < since:
+    since, until = parse_unix_time(call.text("since")), parse_events_end(call.text("until"))
+    if until is not None and until < since:
         raise InvalidParameterError(
             f"`since` time ({call.text('since')}) cannot be after `until` time ({call.text('until')})"
         )
@@ -161,9 +161,9 @@ def stream_events(call: Call, source: Events) -> Reply:
 
         if call.text("since") or until:
             for event in source.recent:
-                if since <= event["timeNano"] and (not until or event["timeNano"] <= until):
+                if since <= event["timeNano"] and (until is None or event["timeNano"] <= until):
                     send(event)
-        if until and until <= daemon.now():
+        if until is not None and until <= daemon.now():
             stream.close()
             return
         source.listeners.add(send)

@@ -68,9 +68,8 @@ class Supervisor:
                 raise NotModifiedError("container is already running")
             if container not in self._store:
                 raise ConflictError("container is marked for removal and cannot be started")
-            container.restart_count = 0
             container.is_stopped_by_user = False
-            await self._launch(container)
+            await self._launch(container, resets_count=True)
 
     async def restart(self, container: Container, signal_name: str, seconds: int | None) -> None:
         self._restarted_by_client.append(container.id)
@@ -83,13 +82,21 @@ class Supervisor:
             await self.start(container)
         self._store.emit(container, "restart")
 
-    async def _launch(self, container: Container, delay: float = 0.0) -> None:
-        """Start a run. ``delay`` is how long the restart policy has waited for it."""
+    async def _launch(self, container: Container, delay: float = 0.0, *, resets_count: bool = False) -> None:
+        """Start a run. ``delay`` is how long the restart policy has waited for it.
+
+        As in Docker, a start that fails before it gets to the process, say at a network, keeps the count of restarts.
+        """
         state = container.state
         run = self._store.runs[container.id] = Run()
+        earlier_count = container.restart_count
+        if resets_count:
+            container.restart_count = 0
         try:
             await Launch(self._parts, container, run).start()
         except Exception as error:
+            if not isinstance(error, ProcessError):
+                container.restart_count = earlier_count
             await self._record_failed_start(container, error)
             raise
         assert run.task is not None, "its process runs"

@@ -53,8 +53,7 @@ def _effect(step: Instruction, config: JSONMapping) -> JSONObject:
             shell = config.get("Shell") or ("/bin/sh", "-c")
             effect = {step.keyword.title(): [] if is_empty else command_of(step, shell)}
         case "ENV":
-            variables |= _assignments(step.arguments, variables)
-            effect = {"Env": [f"{name}={value}" for name, value in variables.items()]}
+            effect = {"Env": _with_variables(config.get("Env") or (), _assignments(step.arguments, variables))}
         case "LABEL":
             effect = {"Labels": (config.get("Labels") or {}) | _assignments(step.arguments, variables)}
         case "EXPOSE":
@@ -69,6 +68,13 @@ def _effect(step: Instruction, config: JSONMapping) -> JSONObject:
         case _:
             effect = _single_value(step.keyword, _value(step.arguments, variables), config)
     return effect
+
+
+def _with_variables(entries: Sequence[str], assignments: Mapping[str, str]) -> list[str]:
+    """Set variables in ``Env``. Other entries stay as they are, since one without "=" unsets its variable."""
+    by_name = {entry.partition("=")[0]: entry for entry in entries}
+    by_name |= {name: f"{name}={value}" for name, value in assignments.items()}
+    return list(by_name.values())
 
 
 def _single_value(keyword: str, value: str, config: JSONMapping) -> JSONObject:

@@ -31,12 +31,12 @@ _LATEST_TIME = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class LogQuery:
-    """Which messages to read. A ``tail`` of None and times of 0 set no limit. ``details`` precedes each text."""
+    """Which messages to read. None sets no limit. ``details`` precedes each text."""
 
     streams: tuple[int, ...]
     tail: int | None = None
     since: int = 0
-    until: int = 0
+    until: int | None = None
     has_timestamps: bool = False
     details: bytes = b""
 
@@ -68,7 +68,7 @@ class _Selector:
     def __init__(self, query: LogQuery) -> None:
         self._query = query
         self._since = _format_time(query.since)
-        self._until = _format_time(query.until or _LATEST_TIME)
+        self._until = _format_time(_LATEST_TIME if query.until is None else query.until)
         self._streams = {STREAM_NAMES[stream]: stream for stream in query.streams}
         self.is_past_until = False
 

@@ -115,7 +115,7 @@ class Streams:
 
     async def _serve(self, container: Container, options: AttachOptions, client: Client, live: Attachment) -> None:
         if options.replays_log:
-            query = LogQuery(options.streams, until=live.live_since)
+            query = LogQuery(options.streams, until=live.live_since or None)
             async with contextlib.aclosing(self.read_log(container, query, follow=False)) as batches:
                 async for messages in batches:
                     for message in messages:

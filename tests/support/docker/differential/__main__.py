@@ -32,7 +32,8 @@ def main() -> int:
     generator = SloppyGenerator if arguments.sloppy else Generator
     with contextlib.ExitStack() as stack:
         second_engine = real_engine if arguments.control else our_engine
-        theirs = Engine(arguments.theirs) if arguments.theirs else stack.enter_context(real_engine())
+        docker = stack.enter_context(contextlib.ExitStack())
+        theirs = Engine(arguments.theirs) if arguments.theirs else docker.enter_context(real_engine())
         ours = Engine(arguments.ours) if arguments.ours else stack.enter_context(second_engine())
         for engine in (theirs, ours):
             engine.pull_first_image()
@@ -47,6 +48,9 @@ def main() -> int:
                 seeds = range(seed, seed + math.ceil(remaining / STEPS))
                 runner.check_all(seeds, arguments.jobs)
                 seed = seeds.stop
+                if runner.is_docker_stuck:
+                    docker.close()
+                    runner.replace_docker(docker.enter_context(real_engine()))
         finally:
             show(f"seeds from {arguments.seed}: {runner.report()}")
     return bool(runner.findings)

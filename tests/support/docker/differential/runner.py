@@ -7,10 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from http.client import HTTPException
 
 from tests.support.docker.differential.comparison import Difference, differences
 from tests.support.docker.differential.generator import Generator, Step
-from tests.support.docker.differential.session import Session
+from tests.support.docker.differential.session import PRUNING, Session
 from tests.support.docker.engines import Engine
 
 STEPS = 60
@@ -56,6 +57,20 @@ def have_diverged(step: Step, theirs: dict, ours: dict) -> bool:
     return theirs.get("state") != ours.get("state") or (len(successes) == 2 and step.method not in ("GET", "HEAD"))
 
 
+def is_stuck(engine: Engine) -> bool:
+    """Whether a prune of nothing fails. Docker can hang in a prune, and then refuses each later one."""
+    nothing = {"label": ["sequence=none"]}
+    for kind in ("containers", "images", "networks", "volumes"):
+        try:
+            with PRUNING:
+                reply = engine.request("POST", f"/{kind}/prune", filters=nothing)
+        except TimeoutError:
+            return True
+        if reply.status == 409:
+            return True
+    return False
+
+
 class Runner:
     """A new kind of difference is one of the ``findings`` if a replay shows it again, and else of the ``races``.
 
@@ -77,6 +92,8 @@ class Runner:
         self.sequences_by_kind: Counter[str] = Counter()
         self.findings: dict[str, Finding] = {}
         self.races: dict[str, Finding] = {}
+        self.void_seeds: list[int] = []
+        self.is_docker_stuck = False
         self._numbers = itertools.cycle(range(100, 250))
         self._lock = threading.Lock()
 
@@ -85,15 +102,35 @@ class Runner:
         with ThreadPoolExecutor(jobs) as threads:
             list(threads.map(self.check, seeds))
 
+    def replace_docker(self, theirs: Engine) -> None:
+        self.engines = (theirs, self.engines[1])
+        self.is_docker_stuck = False
+
+    def _is_void(self, seed: int) -> bool:
+        """Whether Docker hangs, and so is to blame for what went wrong in a sequence."""
+        if self.is_docker_stuck or is_stuck(self.engines[0]):
+            self.is_docker_stuck = True
+            self.void_seeds.append(seed)
+        return seed in self.void_seeds
+
     def check(self, seed: int) -> None:
-        first = self.play(seed)
+        if self.is_docker_stuck:
+            self.void_seeds.append(seed)
+            return
+        try:
+            first = self.play(seed)
+            new = first.findings.keys() - self.findings.keys()
+            repeated = self.play(seed).findings if new else {}
+        except (HTTPException, OSError):
+            if self._is_void(seed):
+                return
+            raise
+        if first.findings and self._is_void(seed):
+            return
         with self._lock:
             self.trace("\n".join(first.transcript))
             self.statuses += first.statuses
             self.sequences_by_kind.update(first.findings.keys())
-            new = first.findings.keys() - self.findings.keys()
-        repeated = self.play(seed).findings if new else {}
-        with self._lock:
             for kind in new - self.findings.keys():
                 self.races.pop(kind, None)
                 (self.findings if kind in repeated else self.races)[kind] = first.findings[kind]
@@ -127,6 +164,8 @@ class Runner:
 
     def report(self) -> str:
         lines = [f"{self.statuses.total()} requests; Docker's statuses: {dict(self.statuses.most_common())}"]
+        if self.void_seeds:
+            lines.append(f"void, because Docker hung: seeds {sorted(self.void_seeds)}")
         for title, found in (("kinds of difference", self.findings), ("more that a replay did not show", self.races)):
             lines.append(f"{len(found)} {title}")
             lines += [f"{self.sequences_by_kind[kind]:3}x {found[kind]}" for kind in sorted(found)]

@@ -44,7 +44,7 @@ PARAMETERS = {
     "container_remove": {"force": BOOLEANS, "v": BOOLEANS, "link": ["False", "", "None"]},
     "container_restart": {"t": SECONDS, "signal": ["", "term"]},
     "container_stop": {"t": SECONDS, "signal": ["", "term", "15"]},
-    "event_list": {"since": TIMES, "until": [one for one in TIMES if one not in ("", "0", "0.0", "-1")]},
+    "event_list": {"since": TIMES, "until": [one for one in TIMES if one not in ("", "-1")]},
     "image_commit": {"pause": ["False", "", "None"], "tag": ["", "latest"], "author": ["", "é <a@b>"]},
     "image_list": {"all": ["False", ""], "filter": ["", "*-i0"], "digests": BOOLEANS},
     "image_pull": {"tag": ["", "latest"], "platform": ["", "linux", "Linux/AMD64"]},
