@@ -23,6 +23,7 @@ class Filters:
         except msgspec.DecodeError:
             raise InvalidParameterError("invalid filter") from None
         self._values = {name: [value or "" for value in values or ()] for name, values in document.items()}
+        self._sets = {name: values for name, values in document.items() if isinstance(values, dict)}
         for name in self._values:
             if accepted is not None and name not in accepted:
                 raise InvalidParameterError(f"invalid filter '{name}'")
@@ -48,8 +49,14 @@ class Filters:
             raise InvalidParameterError("more than one until filter specified")
         return parse_time(values[0], now) if values else None
 
-    def matches_exactly(self, name: str, text: str) -> bool:
+    def matches_value(self, name: str, text: str) -> bool:
         return not self.get(name) or text in self.get(name)
+
+    def matches_exactly(self, name: str, text: str) -> bool:
+        """Like ``matches_value``, but a value that is switched off, as in ``{"none": false}``, matches nothing."""
+        if switches := self._sets.get(name):
+            return bool(switches.get(text))
+        return self.matches_value(name, text)
 
     def matches_prefix(self, name: str, text: str) -> bool:
         return not self.get(name) or text.startswith(tuple(self.get(name)))

@@ -5,6 +5,7 @@ import pytest
 from sextant._docker.errors import InvalidParameterError
 from sextant._docker.filters import Filters
 from sextant._docker.images.changes import apply_changes
+from sextant._docker.model.config import parse_create
 from sextant._docker.model.decoding import decode, parse_json
 from sextant._docker.model.signals import parse_signal
 from sextant._docker.networks.network import NetworkRequest
@@ -40,3 +41,14 @@ def test_what_go_refuses_is_refused(body):
 def test_a_change_of_a_variable_leaves_entries_without_a_value_alone():
     changed = apply_changes({"Env": ["", "UNSET", "A=1"]}, ["ENV A=2 B=3"])
     assert changed["Env"] == ["", "UNSET", "A=2", "B=3"]
+
+
+def test_a_value_that_is_switched_off_matches_nothing_exactly():
+    filters = Filters('{"health": {"none": false, "healthy": true}}')
+    assert [filters.matches_exactly("health", text) for text in ("none", "healthy")] == [False, True]
+    assert filters.matches_value("health", "none")
+
+
+def test_a_later_null_removes_the_networking_config():
+    body = b'{"Image": "a", "NetworkingConfig": {"EndpointsConfig": {"n": {}}}, "networkingconfig": null}'
+    assert parse_create(body, (1, 45)).endpoints == {}

@@ -36,7 +36,7 @@ def _is_selected(network: Network, filters: Filters) -> bool:
     return (
         filters.matches_exactly("driver", network.driver)
         and filters.matches_exactly("scope", "local")
-        and filters.matches_exactly("type", "builtin" if network.name in PREDEFINED else "custom")
+        and filters.matches_value("type", "builtin" if network.name in PREDEFINED else "custom")
         and filters.matches_pattern("name", network.name)
         and filters.matches_pattern("id", network.id)
         and filters.matches_labels(network.labels)

@@ -45,7 +45,7 @@ class _Selector:
             and filters.matches_labels(container.labels)
             and filters.matches_prefix("id", container.id)
             and any(filters.matches_pattern("name", name) for name in (container.name, f"/{container.name}"))
-            and filters.matches_exactly("status", state.status)
+            and filters.matches_value("status", state.status)
             and filters.matches_exactly("health", health_status(state))
             and all(container.created_at < moment for moment in self._before)
             and all(container.created_at > moment for moment in self._since)

@@ -35,7 +35,7 @@ class _Sections(Body):
     host_config: dict[str, Any] | None = None
     cpuset: str = ""
     """The former name of ``CpusetCpus``."""
-    networking_config: _NetworkingConfig = msgspec.field(default_factory=_NetworkingConfig)
+    networking_config: _NetworkingConfig | None = None
     sextant: ContainerExtension | None = None
 
 
@@ -50,7 +50,7 @@ def parse_create(body: bytes, version: tuple[int, ...]) -> CreateRequest:
     config = fields.read_config(document)
     host_config = _host_config(document, sections.host_config)
     host_config["CpusetCpus"] = host_config["CpusetCpus"] or sections.cpuset
-    endpoints = sections.networking_config.endpoints_config
+    endpoints = (sections.networking_config or _NetworkingConfig()).endpoints_config
     if host_config["NetworkMode"] in ("", "default"):
         host_config["NetworkMode"] = "bridge"
         if "default" in endpoints:

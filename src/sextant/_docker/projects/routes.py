@@ -63,7 +63,7 @@ def _list_containers(view: ProjectView, call: Call) -> Reply:
         and filters.matches_labels(container.labels)
         and filters.matches_prefix("id", container.id)
         and any(filters.matches_pattern("name", name) for name in (container.name, f"/{container.name}"))
-        and filters.matches_exactly("status", container.state.status)
+        and filters.matches_value("status", container.state.status)
         and filters.matches_exactly("health", health_status(container.state))
         and (not networks or networks & {*container.networks, *map(id_for, container.networks)})
     ]

@@ -147,7 +147,7 @@ class Catalog:
             volume
             for name, volume in sorted(self.volumes.items())
             if filters.matches_pattern("name", name)
-            and filters.matches_exactly("driver", DRIVER)
+            and filters.matches_value("driver", DRIVER)
             and filters.matches_labels(volume.labels or {})
             and is_dangling in (None, not self.users.get(name))
         ]

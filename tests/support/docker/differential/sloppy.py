@@ -163,7 +163,8 @@ class SloppyGenerator(Generator):
     def other_path(self, step: Step) -> Step:
         _, kind, *rest = step.path.split("/")
         name = rest[0] if rest else ""
-        paths = {"double slash": f"/{step.path}", "last slash": f"{step.path}/", "path case": step.path.title()}
+        titled = step.path.title().replace("<Id ", "<id ")  # the session replaces that symbol
+        paths = {"double slash": f"/{step.path}", "last slash": f"{step.path}/", "path case": titled}
         if name.startswith("@@"):
             paths |= {
                 "empty name": step.path.replace(name, ""),
