@@ -69,3 +69,9 @@ def test_a_start_that_fails_at_a_network_keeps_the_count_of_restarts(docker):
     assert docker.request("POST", f"/containers/{container}/start").status == 404
     assert docker.inspect(container)["RestartCount"] == 1
     docker.ok("DELETE", f"/containers/{container}")
+
+
+def test_a_discarded_list_of_limits_is_empty_and_not_null(docker):
+    container = docker.create(HostConfig={"BlkioWeightDevice": [{"Path": "/dev/null", "Weight": 100}]})
+    assert docker.inspect(container)["HostConfig"]["BlkioWeightDevice"] == []
+    docker.ok("DELETE", f"/containers/{container}")

@@ -40,8 +40,7 @@ def fit(host_config: JSONObject, daemon: Daemon) -> list[str]:
         for key in () if controller in controllers else unset:
             if host_config[key]:
                 warnings.append(f"{key} discarded: containers have no {controller} cgroup controller on this node.")
-            if host_config[key] != []:
-                host_config[key] = unset[key]
+            host_config[key] = [] if isinstance(host_config[key], list) else unset[key]
     if host_config["MemorySwap"] > 0 and not (clamps.has_swap_limit and "memory" in controllers):
         warnings.append("MemorySwap discarded: this node cannot limit swap.")
         host_config["MemorySwap"] = -1
