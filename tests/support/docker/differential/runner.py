@@ -108,10 +108,11 @@ class Runner:
 
     def _is_void(self, seed: int) -> bool:
         """Whether Docker hangs, and so is to blame for what went wrong in a sequence."""
-        if self.is_docker_stuck or is_stuck(self.engines[0]):
+        if not self.is_docker_stuck and is_stuck(self.engines[0]):
             self.is_docker_stuck = True
+        if self.is_docker_stuck:  # another thread may have found that meanwhile
             self.void_seeds.append(seed)
-        return seed in self.void_seeds
+        return self.is_docker_stuck
 
     def check(self, seed: int) -> None:
         if self.is_docker_stuck:
