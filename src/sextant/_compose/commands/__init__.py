@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from sextant._compose.lazy import submodule_importer
 
 __all__ = [
-    "build", "config", "copying", "events", "execute", "images", "lifecycle", "listing", "logs", "projects", "pull",
-    "removing", "run", "stats", "up",
+    "build", "config", "copying", "events", "execute", "images", "lifecycle", "listing", "logs", "projects", "ps",
+    "pull", "removing", "run", "stats", "up",
 ]  # fmt: skip
 
 if TYPE_CHECKING:
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
         listing,
         logs,
         projects,
+        ps,
         pull,
         removing,
         run,

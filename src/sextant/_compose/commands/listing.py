@@ -1,11 +1,11 @@
-"""``ps``, ``port``, ``top`` and ``volumes``."""
+"""``port``, ``top`` and ``volumes``."""
 
 from dataclasses import dataclass
 from typing import Annotated
 
 from sextant._compose.dispatch import open_containers, open_project
 from sextant._compose.errors import RefusalError
-from sextant._compose.flags import Argument, Flag, Format, Index, OneService, Services, filter_value
+from sextant._compose.flags import Argument, Flag, Format, Index, OneService, Services
 from sextant._compose.formatting import address_text, format_rows, show_lines, table
 from sextant._compose.limits import Limit
 from sextant._compose.output import show
@@ -13,45 +13,7 @@ from sextant._compose.settings import Command, Settings
 from sextant._compose.steps.selecting import running_container
 from sextant._compose.threads import in_parallel
 
-_STATES = "created running restarting removing exited paused dead"
 _VOLUME_HEADERS = {name: name.upper() for name in ("Driver", "Labels", "Mountpoint", "Scope")} | {"Name": "VOLUME NAME"}
-OnlyIds = Annotated[bool, Flag("-q --quiet", "Only their ids.")]
-NoTrunc = Annotated[bool, Flag("--no-trunc", "Do not shorten ids and commands.")]
-
-
-@dataclass(frozen=True, kw_only=True)
-class PsOptions:
-    all: Annotated[bool, Flag("-a --all", "Also stopped containers, and those of 'run'.")] = False
-    quiet: OnlyIds = False
-    only_services: Annotated[bool, Flag("--services", "Only their services.")] = False
-    status: Annotated[tuple[str, ...], Flag("--status", "Only these.", choices=_STATES)] = ()
-    filter: Annotated[str, Flag("--filter", "The same as --status.", "status=STATE")] = ""
-    format: Format = ""  # the default may be in Docker's config.json
-    no_trunc: NoTrunc = False
-    orphans: Annotated[bool, Flag("--orphans", "Also services that the Compose file does not have, unless =false.")] = (
-        True
-    )
-    services: Services = ()
-
-
-def ps(settings: Settings, options: PsOptions) -> None:
-    states = list(options.status)
-    if options.filter:
-        states.append(filter_value(options.filter, "status"))
-    with open_project(settings, options.services) as backend:
-        is_all = options.all or bool(states)
-        containers = sorted(backend.containers(options.services, all=is_all, one_offs=is_all), key=lambda one: one.name)
-        if states:
-            containers = [one for one in containers if one.state in states]
-        if not options.orphans:
-            containers = [one for one in containers if backend.project.is_chosen(one.service, options.services)]
-        if options.quiet:
-            show_lines(one.id for one in containers if one.id)
-        elif options.only_services:
-            show_lines(dict.fromkeys(one.service for one in containers))
-        else:
-            rows = [backend.describe(one, is_whole=options.no_trunc) for one in containers]
-            show_lines(format_rows(rows, options.format or backend.default_ps_format(), backend.ps_headers))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -106,7 +68,6 @@ def volumes(settings: Settings, options: VolumesOptions) -> None:
         show_lines(format_rows(rows, options.format, _VOLUME_HEADERS, ("Driver", "Name")))
 
 
-PS = Command(PsOptions, ps)
 PORT = Command(PortOptions, port)
 TOP = Command(TopOptions, top)
 VOLUMES = Command(VolumesOptions, volumes)

@@ -9,7 +9,7 @@ from typing import Annotated, NamedTuple
 
 from sextant._compose import labels
 from sextant._compose.cluster.session import Container, Session, containers_of
-from sextant._compose.commands.listing import NoTrunc, OnlyIds
+from sextant._compose.commands.ps import NoTrunc, OnlyIds
 from sextant._compose.containers import describing
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.engine.project import Container as EngineContainer

@@ -20,7 +20,7 @@ _VERBS = (
     Verb("run", "Run a command once, in a new container of a service.", lambda: commands.run.RUN),
     Verb("exec", "Run a command in a service's running container.", lambda: commands.execute.EXEC),
     Verb("logs", "Print the output of services.", lambda: commands.logs.LOGS),
-    Verb("ps", "List the project's containers.", lambda: commands.listing.PS),
+    Verb("ps", "List the project's containers.", lambda: commands.ps.PS),
     Verb("ls", "List the running projects.", lambda: commands.projects.LS),
     Verb("create", "Build what is missing, and create containers for 'start'.", lambda: commands.up.CREATE),
     Verb("start", "Start stopped services.", lambda: commands.lifecycle.START),
