@@ -31,13 +31,14 @@ from sextant.images.oci.manifest import (
     write_manifest,
 )
 from sextant.images.oci.platform import host_platform
+from sextant.runtime._containerd.mounting import mount_all
 from sextant.runtime._containerd.protocol import SCHEMA, pack, unpack
 from sextant.runtime._containerd.records import Records
 from sextant.runtime.config import ImageSharing
 from sextant.runtime.image.archive import import_index
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.server import RuntimeServer
-from sextant.runtime.system.mounts import mount_points
+from sextant.runtime.system.mounts import mount_points, unmount
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.grpc.stubs import Stub
 from tests.support.peers import peer
@@ -283,6 +284,23 @@ async def test_a_python_snapshotter_commits_what_clients_change(config, name, us
         above = Path((await client.prepare("above", "layer"))[0]["source"])
         assert {file.name: file.read_text() for file in (above / "etc").iterdir()} == {"kept": "kept", "new": "gone"}
         assert commits == ["", CHAIN]
+
+
+async def test_a_view_lists_more_layers_than_fit_into_a_page_with_their_whole_paths(config, tmp_path):
+    async with serving(config) as client:
+        parent = ""
+        for number in range(100):
+            (mount,) = await client.prepare("work", parent)
+            Path(mount["source"], str(number)).touch()
+            parent = f"layer-{number}"
+            await client("Snapshots.Commit", key="work", name=parent, labels=ROOT)
+        mounts = (await client("Snapshots.View", key="view", parent=parent, labels=ROOT))["mounts"]
+        assert (mounts[0]["type"], mounts[0]["options"][-1].count(":")) == ("overlay", 99)
+        mount_all(mounts, tmp_path)
+        try:
+            assert sorted(int(path.name) for path in tmp_path.glob("*")) == list(range(100))
+        finally:
+            unmount(tmp_path)
 
 
 async def test_the_mounts_of_a_snapshot_can_still_be_used_just_after_its_commit(config):

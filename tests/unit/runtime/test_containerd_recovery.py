@@ -99,8 +99,14 @@ async def test_a_clients_snapshot_and_its_parents_are_synced_before_the_answer(t
         await api.snapshots.Commit(request, Call("default"))
         assert [path in synced for path in tmp_path.glob("snapshots/*/meta.json")] == [True]
         synced.clear()
+        (parent,) = tmp_path.glob("snapshots/*/meta.json")
+        parent.with_name("copy").write_bytes(parent.read_bytes())
+        parent.with_name("copy").replace(parent)  # not synced, like a layer that the CRI has unpacked
         await api.snapshots.Prepare({**request, "parent": "layer"}, Call("default"))
         assert [path in synced for path in tmp_path.glob("snapshots/*/meta.json")] == [True, True]
+        synced.clear()
+        await api.snapshots.Prepare({**request, "key": "more", "parent": "layer"}, Call("default"))
+        assert parent not in synced
 
 
 def test_an_import_leaves_a_download_of_the_same_layer_alone(tmp_path):

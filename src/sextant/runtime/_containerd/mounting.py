@@ -1,12 +1,22 @@
 """Mounts containerd's ``Mount`` messages, whose options are those of fstab."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.system.mounts import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REMOUNT, bind, mount
+from sextant.runtime.system.mounts import (
+    MS_BIND,
+    MS_NODEV,
+    MS_NOEXEC,
+    MS_NOSUID,
+    MS_RDONLY,
+    MS_REMOUNT,
+    bind,
+    mount,
+    mount_overlay_from,
+)
 
 _FLAGS = (  # the option that sets a flag, and the one that clears it
     ("ro", "rw", MS_RDONLY),
@@ -35,13 +45,41 @@ def mount_all(mounts: Iterable[JSONMapping], target: Path) -> None:
         _mount(one, point)
 
 
+def relative_layers(layers: Sequence[Path]) -> tuple[Path, str]:
+    """Return the folder of all layers, and their ``lowerdir`` from there, as containerd's clients shorten it."""
+    directory = Path(os.path.commonpath([layer.parent.parent for layer in layers]))
+    return directory, ":".join(str(layer.relative_to(directory)) for layer in layers)
+
+
+def _fit_into_a_page(options: Sequence[str]) -> bool:
+    return len(os.fsencode(",".join(options))) < os.sysconf("SC_PAGE_SIZE")
+
+
+def _with_relative_layers(options: list[str]) -> tuple[Path | None, list[str]]:
+    """Return the folder to mount an overlay from and its shorter options, or None and the same options."""
+    for index, option in enumerate(options):
+        name, _, value = option.partition("=")
+        layers = [Path(path) for path in value.split(":")]
+        if name == "lowerdir" and all(layer.is_absolute() for layer in layers):
+            directory, lower = relative_layers(layers)
+            return directory, [*options[:index], f"lowerdir={lower}", *options[index + 1 :]]
+    return None, options
+
+
 def _mount(one: JSONMapping, point: Path) -> None:
     flags = 0
     for option in one["options"]:
         flags = (flags | _SET.get(option, 0)) & ~_CLEAR.get(option, 0)
-    data = ",".join(option for option in one["options"] if option not in _SET and option not in _CLEAR)
-    if len(data.encode()) >= os.sysconf("SC_PAGE_SIZE"):  # the kernel would cut them short
+    options = [option for option in one["options"] if option not in _SET and option not in _CLEAR]
+    directory = None
+    if one["type"] == "overlay" and not _fit_into_a_page(options):
+        directory, options = _with_relative_layers(options)
+    if not _fit_into_a_page(options):  # the kernel would cut them short
         raise InvalidArgumentError("mount options are too long")
+    data = ",".join(options)
+    if directory:
+        mount_overlay_from(directory, point, flags, data)
+        return
     if not flags & MS_BIND:
         mount(one["source"], str(point), one["type"], flags, data)
         return

@@ -11,6 +11,7 @@ layer alone, and need not compare two whole trees.
 # ruff: noqa: N802 - the methods bear the names of the RPCs
 
 import asyncio
+import functools
 import logging
 import os
 import uuid
@@ -24,6 +25,7 @@ from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.oci.reference import is_digest
 from sextant.runtime._containerd.collector import Collector
 from sextant.runtime._containerd.filters import matcher
+from sextant.runtime._containerd.mounting import relative_layers
 from sextant.runtime._containerd.protocol import CRI_NAMESPACE, Call, checked_labels, mask_of, masked
 from sextant.runtime._containerd.storage import Resource, Storage, uninterrupted
 from sextant.runtime.errors import (
@@ -41,7 +43,7 @@ logger = logging.getLogger("sextant.runtime.snapshots")
 _MOUNT_SECONDS = 30.0
 _PAGE_ITEMS = 100
 _OPTION_BYTES = 4000
-"""The kernel takes one page of mount options."""
+"""The kernel takes one page of mount options. Clients fit more layers into it with relative paths."""
 
 
 class Snapshots:
@@ -162,7 +164,9 @@ class Snapshots:
         if len(layers) == 1:
             return _bind(layers[0], "ro")
         lower = ":".join(map(str, layers))
-        if not layers or "," in lower or lower.count(":") >= len(layers) or len(os.fsencode(lower)) > _OPTION_BYTES:
+        if not layers or "," in lower or lower.count(":") >= len(layers):
+            return _bind(root, "ro")
+        if len(relative_layers(layers)[1]) > _OPTION_BYTES:
             return _bind(root, "ro")
         options = ["index=off", *(["userxattr"] if is_in_user_namespace() else []), f"lowerdir={lower}"]
         return {"type": "overlay", "source": "overlay", "options": options}
@@ -189,11 +193,9 @@ class Snapshots:
     def _sync_metadata(self, key: str) -> None:
         """Let a snapshot and its parents outlast a power cut. Unlike a pod's, a client's cannot be made again."""
         while snapshot := self._snapshotter.get(key):
-            directory = self._snapshotter.files(snapshot).parent
-            with (directory / "meta.json").open("rb") as file:
-                os.fsync(file.fileno())
-            fsync_dir(directory)
-            fsync_dir(directory.parent)
+            metadata = self._snapshotter.files(snapshot).with_name("meta.json")
+            status = metadata.stat()
+            _sync_once(metadata, (key, status.st_ino, status.st_ctime_ns))
             key = snapshot.parent
 
     async def _commit(self, request: JSONObject, call: Call) -> None:
@@ -250,6 +252,15 @@ class Snapshots:
         is_on_shared_layers = snapshot is not None and snapshot.parent == active["parent"]
         is_layer = is_digest(name) and is_on_shared_layers and self._snapshotter.use_overlay
         return call.namespace == CRI_NAMESPACE and is_layer
+
+
+@functools.lru_cache(maxsize=4096)
+def _sync_once(metadata: Path, _version: object) -> None:
+    """Sync one version of a snapshot's metadata only once. Each step of a build has all earlier ones as parents."""
+    with metadata.open("rb") as file:
+        os.fsync(file.fileno())
+    fsync_dir(metadata.parent)
+    fsync_dir(metadata.parent.parent)
 
 
 def _new_key() -> str:

@@ -86,13 +86,18 @@ def mount_overlay(directory: Path, lowers: Sequence[str], upper: str, work: str,
     options = f"lowerdir={':'.join(lowers)},upperdir={upper},workdir={work},index=off"
     if is_in_user_namespace():  # where trusted.* attributes cannot be written
         options += ",userxattr"
+    mount_overlay_from(directory, target, 0, options)
+
+
+def mount_overlay_from(directory: Path, target: Path, flags: int, options: str) -> None:
+    """Mount an overlay whose ``options`` have paths relative to ``directory``, so that they fit into one page."""
 
     def in_directory() -> None:
         if libc().unshare(_CLONE_FS):
             number = ctypes.get_errno()
             raise OSError(number, os.strerror(number))
         os.chdir(directory)
-        mount("overlay", str(target), "overlay", 0, options)
+        mount("overlay", str(target), "overlay", flags, options)
 
     run_in_thread(in_directory)
 
