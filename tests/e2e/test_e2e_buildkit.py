@@ -343,6 +343,7 @@ def test_a_kill_in_a_step_leaves_neither_the_step_nor_its_secret(engine, name, v
         assert "buildkit-secrets" in Path(f"/proc/{holder_of_mounts(engine)}/mounts").read_text()
         kill(engine, victim)
         assert build.result().code
+    assert victim == "node" or "BuildKit has ended" in build.result().err
     mounts = Path(f"/proc/{holder_of_mounts(engine)}/mounts")
     until(lambda: "buildkit-secrets" not in mounts.read_text(), 120, "the secret is unmounted")
     assert (processes_with(seconds), node_images(engine)) == ([], before)

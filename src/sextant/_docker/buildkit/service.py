@@ -20,11 +20,13 @@ from sextant._docker.networks.build_steps import StepNetworks
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import first_of
-from sextant.wire.grpc import GrpcChannel, GrpcError
+from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 
 logger = logging.getLogger("sextant.docker.buildkit")
 
 IDLE_SECONDS = 300.0
+_EXIT_SECONDS = 1.0
+"""How long after its connection the process may be seen to end."""
 
 
 @dataclass(eq=False, slots=True)
@@ -55,7 +57,7 @@ class BuildKit:
         """Yield a channel to ``buildkitd``, which is started if need be, and not stopped before the block ends.
 
         Raises:
-            NoBuildKitError: BuildKit cannot be had, or does not start.
+            NoBuildKitError: BuildKit cannot be had, does not start, or ends during the block.
 
         """
         run = self._choose_run()
@@ -65,6 +67,12 @@ class BuildKit:
             if run.process is None:
                 raise NoBuildKitError(run.failure)
             yield run.process.channel
+        except GrpcError as error:
+            if error.code == Status.UNAVAILABLE and run.process and await self._has_ended(run.process):
+                raise NoBuildKitError(
+                    "BuildKit has ended, perhaps for lack of memory. The node's log has its output"
+                ) from error
+            raise
         finally:
             run.calls -= 1
             run.has_changed.set()
@@ -73,6 +81,12 @@ class BuildKit:
         """Clean up after the ``buildkitd`` that has ended with an earlier process of the node."""
         async with self._one_at_a_time:
             await self._clean_up()
+
+    async def _has_ended(self, process: Process) -> bool:
+        with suppress(TimeoutError):
+            async with timeout(self.daemon.clock, _EXIT_SECONDS):
+                await asyncio.wait([process.output])
+        return process.output.done()
 
     def _choose_run(self) -> _Run:
         run = self._current
