@@ -501,6 +501,7 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         "compat": "old programs' defaults",
         "api/pod_ports.py": "ports in pods",
         "client/controller": "operators' own ports",
+        "_project": "ports in containers",
         "dev": "ports in containers",
         "prometheus/discovery": "other programs' ports",
         "telemetry/extensions": "off unless configured",

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from sextant.runtime.spec._restricted_capabilities import may_need_more
+from sextant.runtime.spec._restricted_capabilities import names_withheld
 from tests.support.clusters import Result
 from tests.support.docker.compose.generator import first_disk, generate, number_of, write_project
 from tests.support.docker.differential import settings
@@ -77,8 +77,7 @@ def observe(engine: Engine, folder: Path, seed: int, *, is_docker: bool) -> dict
             inside[name] = sorted(lines)
         assert inside.keys() == VIEWS.keys(), details["State"]
         writes_folder = any(mount["Type"] == "bind" and mount["RW"] for mount in details["Mounts"])
-        host_config = details["HostConfig"]
-        is_approved = may_need_more(host_config["CapAdd"] or (), is_privileged=host_config["Privileged"])  # by --yes
+        is_approved = names_withheld(details["HostConfig"]["CapAdd"] or ())  # by --yes
         if is_docker and writes_folder and not is_approved:
             inside["privileges"] = list(map(as_restricted, inside["privileges"]))
         kept = {key: details[key] for key in ("Path", "Args", "Config", "HostConfig", "Mounts", "NetworkSettings")}
