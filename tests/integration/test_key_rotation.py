@@ -16,7 +16,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.pki.certificates import new_authority, renewed_authority
 from sextant.cli.commands.certs import certs
 from sextant.client.kubeconfig import ClientConfig, load_file
-from sextant.client.resources import SECRETS, SERVICEACCOUNTS
+from sextant.client.resources import SECRETS, SELFSUBJECTACCESSREVIEWS, SERVICEACCOUNTS
 from sextant.cluster._bootstrap_tokens import create_token
 from sextant.cluster._keys import journal
 from sextant.cluster._keys.distribution import newer_bundle
@@ -122,6 +122,17 @@ async def is_accepted(config):
     return True
 
 
+async def may_request_certificates(config, token):
+    """Whether the authorizer has seen the roles and bindings of a token that was just made."""
+    wanted = {"verb": "create", "group": "certificates.k8s.io", "resource": "certificatesigningrequests"}
+    review = {"spec": {"resourceAttributes": wanted}}
+    async with connected(ClientConfig(config.server, ca_data=config.ca_data, token=token)) as client:
+        try:
+            return (await client.create(SELFSUBJECTACCESSREVIEWS, review))["status"]["allowed"]
+        except StatusError:
+            return False
+
+
 def command_for(layout):
     return [sys.executable, "-m", "sextant", "run", "control-plane", "--data-dir", str(layout.root)]
 
@@ -165,6 +176,7 @@ async def test_a_worker_follows_a_rotation_and_nothing_outlasts_a_revocation(tmp
 
         async def join(client):
             token = await create_token(client, home, settings, 0, control_plane=False)
+            await becomes(lambda: may_request_certificates(config_of(home), token), seconds=100, pause=0.2)
             await enrol(worker, joined, token, [pin_of(x509.load_pem_x509_certificate(pki.ca_file.read_bytes()))])
             return token
 
