@@ -26,7 +26,7 @@ logger = logging.getLogger("sextant.docker.buildkit")
 
 IDLE_SECONDS = 300.0
 _EXIT_SECONDS = 1.0
-"""How long after its connection the process may be seen to end."""
+"""How long to wait for ``buildkitd`` to exit after a call has lost its connection."""
 
 
 @dataclass(eq=False, slots=True)

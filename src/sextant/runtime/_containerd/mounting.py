@@ -46,7 +46,7 @@ def mount_all(mounts: Iterable[JSONMapping], target: Path) -> None:
 
 
 def relative_layers(layers: Sequence[Path]) -> tuple[Path, str]:
-    """Return the folder of all layers, and their ``lowerdir`` from there, as containerd's clients shorten it."""
+    """Return the layers' common folder and a ``lowerdir`` relative to it, as ``compactLowerdirOption`` does."""
     directory = Path(os.path.commonpath([layer.parent.parent for layer in layers]))
     return directory, ":".join(str(layer.relative_to(directory)) for layer in layers)
 

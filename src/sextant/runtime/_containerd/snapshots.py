@@ -256,7 +256,10 @@ class Snapshots:
 
 @functools.lru_cache(maxsize=4096)
 def _sync_once(metadata: Path, _version: object) -> None:
-    """Sync one version of a snapshot's metadata only once. Each step of a build has all earlier ones as parents."""
+    """Sync a snapshot's metadata file, unless this version of it was synced before.
+
+    ``_version`` is only a part of the cache's key. Without the cache, each step of a build would sync all earlier ones.
+    """
     with metadata.open("rb") as file:
         os.fsync(file.fileno())
     fsync_dir(metadata.parent)
