@@ -5,6 +5,6 @@ Importing this package costs nothing: no third-party module is loaded until a sy
 
 from sextant import compat
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 compat.install()
