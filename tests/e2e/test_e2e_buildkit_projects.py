@@ -14,7 +14,7 @@ import pytest
 from tests.support.clusters import Result, needs_node
 from tests.support.docker.buildkit import buildkit_engine, project
 from tests.support.docker.dockerfiles.comparison import facts_from
-from tests.support.docker.engines import MIRROR, Engine
+from tests.support.docker.engines import MIRROR, Engine, serving
 from tests.support.docker.images import IMAGE
 from tests.support.peers import needs_peer
 from tests.support.rootless import why_not_rootless
@@ -235,3 +235,29 @@ def test_a_step_cannot_leave_a_build_without_a_network(engine):
     result = attempt(engine, folder, "compose --yes build", SEXTANT_BUILDER="buildkit")
     assert result.code
     assert "network.host is not allowed" in result.err
+
+
+def test_buildah_builds_such_a_step_without_a_network(engine):
+    dockerfile = f"FROM {IMAGE}\nRUN --network=host test $(ip -o link | wc -l) = 1"
+    folder = compose_project(engine, dockerfile, {"network": "none"})
+    assert "note: building with buildah: BuildKit refuses RUN" in sextant(engine, folder, "compose --yes build")
+
+
+def test_a_step_reaches_a_server_on_loopback_that_only_a_file_names(engine):
+    dockerfile = f"FROM {IMAGE}\nCOPY url /\nRUN wget -O /fetched $(cat /url)"
+    folder = project(engine, dockerfile, url="http://127.0.0.1:4873/url")
+    server = [sys.executable, "-u", "-m", "http.server", "--bind=127.0.0.1", f"--directory={folder}", "4873"]
+    with serving([*engine.cluster.prefix, *server], engine.cluster.root / "index.log", "Serving"):
+        chosen = attempt(engine, folder, "image build -t made --load", SEXTANT_BUILDER="buildkit")
+        progress = sextant(engine, folder, "image build -t made --load")
+    is_rootless = engine.cluster.root.owner() != "root"
+    assert bool(chosen.code) == ("set SEXTANT_BUILDER=buildah" in chosen.err) == is_rootless
+    assert ("note: building with buildah" in progress) == is_rootless
+
+
+def test_buildah_builds_if_the_front_end_cannot_be_pulled(engine):
+    folder = project(engine, f"# syntax={MIRROR}/absent/dockerfile:1\nFROM {IMAGE}\nCOPY version /", version="1")
+    assert "note: building with buildah: BuildKit cannot pull" in sextant(engine, folder, "image build -t made --load")
+    result = attempt(engine, folder, "image build -t made --load", SEXTANT_BUILDER="buildkit")
+    assert result.code
+    assert "absent/dockerfile:1" in result.err

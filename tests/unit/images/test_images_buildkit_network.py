@@ -3,7 +3,7 @@
 import pytest
 
 from sextant.images.building._buildkit.build import BuildKitBuild, _options
-from sextant.images.building._request import BuildKit, Request
+from sextant.images.building._request import BuildKit, Request, StepError
 from sextant.images.building._secrets import NO_SECRETS
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
@@ -31,3 +31,26 @@ def test_without_root_a_step_on_the_hosts_network_is_left_to_buildah(
     request = Request(dockerfile, tmp_path, tmp_path, NO_SECRETS, (), with_logins=False)
     build = BuildKitBuild(BuildKit("buildctl", "", has_machines_network=False), request, {}, cache)
     assert ("loopback" in build.obstacle()) == is_left_to_buildah
+
+
+@pytest.mark.parametrize(
+    ("line", "options", "is_left_to_buildah"),
+    [
+        ("npm error connect ECONNREFUSED 127.0.0.1:4873", (), True),
+        ("npm error connect ECONNREFUSED ::1:4873", (), True),
+        ("HTTPConnectionPool(host='localhost', port=3141): Max retries exceeded", (), True),
+        ("npm error connect ECONNREFUSED 127.0.0.1:4873", ("--network=none",), False),
+        ("No matching distribution found for chromium==127.0.1", (), False),
+        ("connect ENETUNREACH 2001:db8::1:443", (), False),
+    ],
+)
+def test_without_root_a_step_that_fails_on_loopback_is_left_to_buildah(
+    tmp_path, cache, line, options, is_left_to_buildah
+):
+    dockerfile = Dockerfile(tmp_path / "Dockerfile", text="FROM scratch\nRUN install")
+    request = Request(dockerfile, tmp_path, tmp_path, NO_SECRETS, (), with_logins=False)
+    build = BuildKitBuild(
+        BuildKit("buildctl", "", has_machines_network=False), request, {}, cache.with_options(options)
+    )
+    error = StepError('process "/bin/sh -c install" did not complete successfully: exit code: 1', [line])
+    assert bool(build.obstacle_behind(error)) == is_left_to_buildah

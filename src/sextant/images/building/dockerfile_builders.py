@@ -24,7 +24,7 @@ from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
-from sextant.images.building._buildkit.build import BuildKitBuild
+from sextant.images.building._buildkit.build import NO_LOOPBACK, BuildKitBuild
 from sextant.images.building._context_copy import copy_sources
 from sextant.images.building._features import USE_BUILDKIT, unsupported_use
 from sextant.images.building._handover import Handover
@@ -74,8 +74,6 @@ _ENGINE_TRIGGER = re.compile(rb'"OnBuild":\s*\[\s*"|\bONBUILD ')
 """In the output of ``image inspect``. Docker shows the setting, and Podman only the image's history."""
 _ATTEMPTS = 3
 _NEWER_SYNTAX = re.compile(r"(COPY|ADD|RUN) only supports|invalid mount type|unknown flag: --build-context")
-_ONLY_FOR_BUILDAH = re.compile(r"unexpected key '(z|relabel|consistency|bind-propagation)'", re.IGNORECASE)
-"""How BuildKit refuses the mount options that only buildah has."""
 _OLDEST_COMPLETE = (1, 27)
 """Older buildah, such as Ubuntu 22.04's, lacks further build contexts, so Docker is preferred to it."""
 _STEP = re.compile(r"(?P<prefix>(?:\[(?P<stage>\d+)/\d+\] )?STEP )(?P<number>\d+)/(?P<total>\d+): (?P<instruction>.*)")
@@ -220,10 +218,14 @@ async def _try_buildkit(build: BuildKitBuild, progress: Progress, *, may_leave: 
     try:
         return await build.run()
     except StepError as error:
-        if not may_leave or not (refusal := _ONLY_FOR_BUILDAH.search(str(error))):
-            raise
-        progress(f"note: building with buildah: BuildKit has no mount option {refusal[1]}")
-        return None
+        obstacle = build.obstacle_behind(error)
+        if obstacle and may_leave:
+            progress(f"note: building with buildah: {obstacle}")
+            return None
+        if obstacle == NO_LOOPBACK:
+            remedy = f"if the step needs a server there, install buildah and set {BUILDER_VARIABLE}=buildah"
+            raise StepError(f"{error}; {obstacle}: {remedy}", error.output) from error
+        raise
 
 
 async def _base_image(name: str, dockerfile: Dockerfile, cache: BuildCache) -> LocalImage:

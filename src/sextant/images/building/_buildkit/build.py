@@ -20,10 +20,17 @@ from sextant.images.building.steps import BuildError, run_step
 from sextant.images.local import LocalImage
 from sextant.images.oci.manifest import Descriptor, parse_manifest
 
+NO_LOOPBACK = "without root, BuildKit does not reach this machine's loopback"
 _STORE = "bases"
 _MAX_SECRET_BYTES = 500 << 10
 _LOOPBACK_URL = re.compile(r"://([^/\s]*@)?(localhost|127\.[\d.]+|\[::1\])(?![\w.-])")
 _LOOPBACK_HOST = re.compile(r"--add-host=[^:]*:127\..*|--network=host")
+_LOOPBACK_IN_OUTPUT = re.compile(r"(?<![\w.:-])(localhost|127(\.\d+){3}|::1)(?![\w-])")
+_FAILED_RUN = re.compile(r'process ".*" did not complete successfully')
+_ONLY_FOR_BUILDAH = re.compile(r"unexpected key '(z|relabel|consistency|bind-propagation)'", re.IGNORECASE)
+"""How BuildKit refuses the mount options that only buildah has."""
+_MISSING_FRONT_END = re.compile(r"failed: failed to resolve source metadata for (\S+): ")
+"""BuildKit is handed the base images, so the image that it cannot pull is that of ``# syntax=``."""
 _TRANSLATED_OPTIONS = ("--network=", "--no-cache", "--shm-size=", "--label=", "--add-host=")
 _QUIET = {"OTEL_TRACES_EXPORTER": "none", "OTEL_METRICS_EXPORTER": "none"}
 """The shell's OpenTelemetry settings are meant for the user's programs."""
@@ -44,12 +51,16 @@ class BuildKitBuild:
         self._triggers = dockerfile.own_triggers()
         for image in bases.values():
             self._triggers += image.config().process.get("OnBuild") or ()
+        self._steps = [step for stage in dockerfile.needed_stages() for step in stage.instructions]
+        self._has_network = "--network=none" not in cache.builder_options
 
     def obstacle(self) -> str:
         """Return what this build has under buildah and would lack under BuildKit, or ""."""
         adaptation = self._adaptation
+        if not self._has_network and self._asks_for_hosts_network():
+            return "BuildKit refuses RUN --network=host in a build without a network"
         if not self._buildkit.has_machines_network and self._names_loopback():
-            return "without root, BuildKit does not reach this machine's loopback"
+            return NO_LOOPBACK
         if (adaptation.variables or adaptation.files) and any(re.match(r"(?i)RUN\b", one) for one in self._triggers):
             return "BuildKit cannot give ONBUILD RUN this machine's proxies, CAs and registries"
         if any(
@@ -64,14 +75,28 @@ class BuildKitBuild:
                 return f"BuildKit has no option {option.partition('=')[0]}"
         return ""
 
+    def obstacle_behind(self, error: StepError) -> str:
+        """Return the cause of a failed ``run`` if buildah may well succeed, or ""."""
+        if option := _ONLY_FOR_BUILDAH.search(str(error)):
+            return f"BuildKit has no mount option {option[1]}"
+        if front_end := _MISSING_FRONT_END.search(str(error)):
+            return f"BuildKit cannot pull the front end {front_end[1]}, which buildah ignores"
+        lacks_loopback = self._has_network and not self._buildkit.has_machines_network
+        if lacks_loopback and _FAILED_RUN.search(str(error)) and any(map(_LOOPBACK_IN_OUTPUT.search, error.output)):
+            return NO_LOOPBACK
+        return ""
+
+    def _asks_for_hosts_network(self) -> bool:
+        words = [step.flags for step in self._steps] + [trigger.split() for trigger in self._triggers]
+        return any("--network=host" in one for one in words)
+
     def _names_loopback(self) -> bool:
         """Whether a step is seen to use a server on this machine's loopback, such as a proxy or a package index."""
-        steps = [step for stage in self._dockerfile.needed_stages() for step in stage.instructions]
-        if not self._triggers and not any(step.keyword in ("RUN", "ADD") for step in steps):
+        if not self._triggers and not any(step.keyword in ("RUN", "ADD") for step in self._steps):
             return False
-        if any("--network=host" in step.flags for step in steps):
+        if self._asks_for_hosts_network():
             return True
-        texts = [str(step) for step in steps if step.keyword in ("RUN", "ADD", "ARG", "ENV")]
+        texts = [str(step) for step in self._steps if step.keyword in ("RUN", "ADD", "ARG", "ENV")]
         texts += self._dockerfile.build_args.values()
         texts += [value if "://" in value else f"://{value}" for value in self._proxies_and_registries()]
         return any(map(_LOOPBACK_URL.search, texts)) or any(map(_LOOPBACK_HOST.fullmatch, self._cache.builder_options))
