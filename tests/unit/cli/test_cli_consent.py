@@ -54,6 +54,8 @@ def command(request, layout, monkeypatch):
 def terminal(monkeypatch, capsys):
     """Make streams look like terminals, at which the user types ``answer``. Return the list of given answers."""
     del capsys  # it replaces the streams first
+    for check in ("_is_main_program", "_is_job_of_shell"):  # test_cli_typed.py has a real shell
+        monkeypatch.setattr(f"sextant.cli._conventions.typed.{check}", lambda: True)
 
     def attach(answer, streams=("stdin", "stderr")):
         given = []

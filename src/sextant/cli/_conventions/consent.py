@@ -5,6 +5,7 @@ import sys
 import click
 
 from sextant.cli._conventions.spellings import RespelledOption
+from sextant.cli._conventions.typed import is_typed
 
 _HELP = "Do not ask for confirmation."
 
@@ -15,14 +16,9 @@ yes_or_force_option = click.option(
 """For a command whose namesake in Docker skips its question with ``--force``."""
 
 
-def is_at_terminal() -> bool:
-    """Whether a person can see a question and answer it."""
-    return sys.stdin.isatty() and sys.stderr.isatty()
-
-
 def ask_at_terminal(question: str, *, yes: bool) -> None:
-    """Ask if a person can see and answer the question, and end the command after a no. A script goes on unasked."""
-    if not yes and is_at_terminal():
+    """Ask if a person has typed the command, and end the command after a no. A script goes on unasked."""
+    if not yes and is_typed():
         from sextant.foundation.terminal import escape_terminal
 
         click.confirm(escape_terminal(question), abort=True, err=True)

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from sextant.cli._conventions.consent import is_at_terminal, require_consent, yes_option
+from sextant.cli._conventions.consent import require_consent, yes_option
 from sextant.cli._conventions.no_cluster import require_data
+from sextant.cli._conventions.typed import is_typed
 from sextant.cli._data_dir import data_dir_option, was_named_by_link
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
@@ -112,7 +113,7 @@ def _check_name(archive: str) -> None:
     if archive not in _GUESSED_SUBCOMMANDS:
         return
     problem = f"backup has no subcommands, so '{archive}' names a new archive with the cluster's keys"
-    if is_at_terminal():
+    if is_typed():
         raise click.UsageError(f"{problem}; write ./{archive} if you mean that file")
     click.echo(f"warning: {problem}", err=True)
 
