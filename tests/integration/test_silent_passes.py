@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import warnings
 
 import pytest
 from msgspec import Struct
@@ -52,6 +53,16 @@ def test_settling_warns_or_fails_while_the_last_call_has_crashed(cluster, decora
     cluster.apply(site("fast"))
     operator.advance(5)
     operator.settle(strict=True)
+
+
+@pytest.mark.parametrize(("action", "count"), [("error", 2), ("always", 2), ("ignore", 0)])
+def test_a_filter_can_hide_the_warning_but_not_raise_it(cluster, action, count):
+    operator = started(cluster)
+    cluster.apply(site("bug"))
+    with warnings.catch_warnings(record=True, action=action) as shown:  # as pytest collects its summary
+        operator.settle()
+        operator.advance(1)
+    assert [(one.category, one.filename) for one in shown] == [(ReconcileWarning, __file__)] * count
 
 
 @pytest.mark.parametrize("decorator", ["reconciler", "daemon"])

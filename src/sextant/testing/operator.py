@@ -174,7 +174,11 @@ class RunningOperator:
         message = f"{self.name}: the last call of {subject} raised {error!r} at {frame.filename}:{frame.lineno}{others}"
         if strict:
             raise AssertionError(message) from error
-        warnings.warn(message, ReconcileWarning, stacklevel=3)
+        try:
+            warnings.warn(message, ReconcileWarning, stacklevel=3)
+        except ReconcileWarning as warning:  # an "error" filter has raised it, but only ``strict`` may fail a test
+            caller = traceback.extract_stack(limit=3)[0]
+            warnings.showwarning(warning, ReconcileWarning, caller.filename, caller.lineno or 0)
 
     async def _crashes(self) -> list[tuple[str, Exception]]:
         runners = self._operator.runners.items()
