@@ -9,18 +9,20 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._docker.errors import InvalidParameterError
 from sextant._docker.images.building import context as classic
-from sextant._docker.images.building import session
+from sextant._docker.images.building import session, worker
 from sextant._project.builds.building import BuildOptions, parse_dockerfile
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import read_project
 from sextant.images.building._context_copy import copy_sources
 from sextant.images.building.buildah_dialect import BuildahDialect
+from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
+from sextant.images.remote.access import Access
+from tests.support.docker.client import tar_of
 from tests.support.peers import needs_peer
 from tests.unit.images.test_images_buildkit_results import context, site  # noqa: F401 - fixtures
 
@@ -99,15 +101,27 @@ async def test_a_named_context_that_is_a_folder_is_not_taken_for_an_image(tmp_pa
         await build_dockerfile(dockerfile, tmp_path, None)
 
 
-def test_the_classic_api_obeys_a_dockerfiles_own_ignore_file(tmp_path):
-    (tmp_path / "Dockerfile").write_text("FROM a")
-    (tmp_path / "Dockerfile.dockerignore").write_text(".env*\r\n")
-    (tmp_path / ".dockerignore").write_text(".env.prod")
-    assert classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=True) == [".env*"]
-    (tmp_path / ".dockerignore").write_text("src")
-    assert classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=False) == [".env*"]
-    with pytest.raises(InvalidParameterError, match="the client has left out 'src'"):
-        classic.own_ignore_rules(tmp_path, "Dockerfile", is_read=True)
+@pytest.mark.parametrize(
+    ("general", "left", "warnings"),
+    [(None, {"Dockerfile"}, 0), (b"src", {"Dockerfile", ".dockerignore"}, 1), (b"Dockerfile\n.docker*", set(), 1)],
+)
+async def test_the_classic_api_obeys_both_ignore_files(tmp_path, monkeypatch, general, left, warnings):
+    files = {"Dockerfile": b"FROM a\nCOPY . /s", "Dockerfile.dockerignore": b".env*\r\n"}
+    archive = tmp_path / "context.tar"
+    archive.write_bytes(tar_of(files | ({".dockerignore": general} if general else {})))
+
+    async def build(_dockerfile, context, _cache, ignored):
+        assert ignored == [".env*"]
+        assert {file.name for file in context.iterdir()} == {"Dockerfile.dockerignore", *left}
+        raise InterruptedError
+
+    lines = []
+    monkeypatch.setattr(worker, "build_dockerfile", build)
+    monkeypatch.setattr(worker, "_show", lines.append)
+    job = SimpleNamespace(archive=archive, dockerfile="Dockerfile", build_args={}, target="")
+    with pytest.raises(InterruptedError):
+        await worker._build(job, BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print))
+    assert sum("the client has already left out what .dockerignore lists" in line.lower() for line in lines) == warnings
 
 
 @pytest.mark.long

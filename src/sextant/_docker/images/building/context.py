@@ -1,7 +1,7 @@
 """A build's context, which the client sends as a tar archive without the ignored files."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,32 +38,27 @@ def read_dockerfile(context: Path, name: str) -> str:
     text = read_text(file)
     if not text:
         raise InvalidParameterError(f"the Dockerfile ({name}) cannot be empty")
-    if (rules := _file(context, FILE_NAME)) and not _file(context, name + FILE_NAME):
+    if rules := _file(context, FILE_NAME):
         for ignored in filter(DockerIgnore.load(context).excludes, {file, rules}):
             ignored.unlink()
     return text
 
 
-def own_ignore_rules(context: Path, name: str, *, is_read: bool) -> list[str]:
+def own_ignore_rules(context: Path, name: str, warn: Callable[[str], None]) -> list[str]:
     """Return the rules of the Dockerfile's own ignore file, which BuildKit uses in place of ``.dockerignore``.
 
-    Clients of the classic API know only ``.dockerignore``. If the context ``is_read`` by the build, and the client may
-    have left out files that the Dockerfile's own rules let through, the build is refused.
+    Clients of the classic API know only ``.dockerignore``, so here both files apply, and ``warn`` is told so.
     """
     context = context.resolve()
     own_file = _file(context, name + FILE_NAME)
     if own_file is None:
         return []
-    rules = _rules_in(own_file)
-    own = DockerIgnore(context, rules)
-    general_file = _file(context, FILE_NAME)
-    for rule in _rules_in(general_file) if general_file and is_read else ():
-        if not rule.startswith("!") and rule not in rules and not own.excludes(context / rule.lstrip("/")):
-            raise InvalidParameterError(
-                f"the client has left out {rule!r} because of {FILE_NAME}, but {name}{FILE_NAME} applies and lacks "
-                "that rule: add it there, or build with BuildKit"
-            )
-    return rules
+    if _file(context, FILE_NAME):
+        warn(
+            f"[Warning] The client has already left out what {FILE_NAME} lists, and {name}{FILE_NAME} applies as "
+            f"well. To apply only {name}{FILE_NAME}, build with BuildKit."
+        )
+    return _rules_in(own_file)
 
 
 def _rules_in(file: Path) -> list[str]:

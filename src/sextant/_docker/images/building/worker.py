@@ -67,9 +67,9 @@ class _EngineCache(BuildCache):
 async def _build(job: Job, cache: BuildCache) -> None:
     unpacked = Path(job.archive).with_name("context")
     unpack_context(Path(job.archive), unpacked)
+    ignored = own_ignore_rules(unpacked, job.dockerfile, _show)  # before the next step may delete .dockerignore
     text = read_dockerfile(unpacked, job.dockerfile)
     dockerfile = Dockerfile(Path(job.dockerfile), job.build_args, job.target, text=text)
-    ignored = own_ignore_rules(unpacked, job.dockerfile, is_read=bool(dockerfile.context_sources()))
     transcript = Transcript(dockerfile)
     cache.progress = lambda line: _show(transcript.reword(line))
     # Cache mounts belong to a context's path, so the builds of one Dockerfile take turns at the same.
