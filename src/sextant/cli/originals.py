@@ -45,9 +45,11 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
 def etcdctl(arguments: Sequence[str], serve: Serve) -> int:
     """A drop-in replacement for etcdctl; the same as sextant store."""
     del serve
+    from sextant.cli.commands.store.settings import Settings
     from sextant.cli.main import cli
 
-    code: Any = cli.main(args=["store", *arguments], prog_name="sextant", standalone_mode=False)
+    settings = Settings(is_etcdctl=True)
+    code: Any = cli.main(args=["store", *arguments], prog_name="sextant", standalone_mode=False, obj=settings)
     return code if isinstance(code, int) else exit_codes.OK
 
 

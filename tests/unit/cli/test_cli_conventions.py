@@ -30,7 +30,7 @@ REPORTS = paths("""
     components, get, apply, api-resources, image {ls verify}, registry {audit garbage-collect}, snapshot list,
     token list, member list, certs check-expiration, ctr plugins {ls list},
     mesh {analyze envoy-stats explain plan proxy-config proxy-status validate},
-    store {get watch status history}, store lease {list timetolive}, store auth status, store user {get list},
+    store {get watch status history version}, store lease {list timetolive}, store auth status, store user {get list},
     store role {get list}, store endpoint {hashkv health status}, store member list, store alarm list,
     store snapshot status""")
 """They report or list, so they have -o json."""
@@ -53,7 +53,7 @@ OTHERS = {
     ),
     "it prints a file in that file's format": paths("""
         crds, completion, image {policy-crd sbom}, mesh {gateway inject}, pipeline catalogue, member set-aside"""),
-    "it prints text for people, as the original does": paths("help, describe, store version, store check perf"),
+    "it prints text for people, as the original does": paths("help, describe, store check perf"),
     "it passes a stream on": paths("logs, exec, port-forward, pipeline logs, store {lock elect make-mirror}"),
     "it acts, and its exit code is the result": paths("""
         init, up, down, console, join, upgrade, backup, restore, start-afresh, reclaim, wait, telemetry new,

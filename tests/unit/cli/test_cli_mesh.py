@@ -1,22 +1,43 @@
 """What ``sextant mesh`` prints of a pod's answers."""
 
 import asyncio
+import json
 from unittest.mock import AsyncMock
 
 import pytest
 
 from sextant.cli.commands.mesh import mesh
 from sextant.cli.kubectl import pods, port_forward, session
+from sextant.foundation import yamlio
 from tests.support.cli_runner import CliRunner
 
 
+@pytest.fixture
+def admin_port(monkeypatch):
+    def answer(body):
+        monkeypatch.setattr(session, "run", lambda _connection, ask: asyncio.run(ask(None)))
+        monkeypatch.setattr(pods, "named_pods", AsyncMock(return_value=[{}]))
+        monkeypatch.setattr(port_forward, "exchange", AsyncMock(return_value=b"HTTP/1.1 200 OK\r\n\r\n" + body))
+
+    return answer
+
+
+@pytest.mark.parametrize(("output", "parse"), [("json", json.loads), ("yaml", yamlio.load)])
+def test_log_levels_are_printed_as_a_document(admin_port, output, parse):
+    admin_port(b"active loggers:\n  admin: warning\n  http: off\n\n")
+    printed = CliRunner().invoke(mesh, f"proxy-config log web -o {output}").output
+    assert parse(printed) == {"loggers": {"admin": "warning", "http": "off"}}
+
+
+def test_an_answer_without_log_levels_is_no_empty_document(admin_port):
+    admin_port(b"hello\n")
+    result = CliRunner().invoke(mesh, "proxy-config log web -o json")
+    assert (result.exit_code, "lists no log levels" in result.output) == (1, True)
+
+
 @pytest.mark.parametrize("command", ["envoy-stats web", "proxy-config log web"])
-def test_the_answer_of_an_admin_port_is_escaped(monkeypatch, command):
-    monkeypatch.setattr(session, "run", lambda _connection, ask: asyncio.run(ask(None)))
-    monkeypatch.setattr(pods, "named_pods", AsyncMock(return_value=[{}]))
-    monkeypatch.setattr(
-        port_forward, "exchange", AsyncMock(return_value=b"HTTP/1.1 200 OK\r\n\r\na: 1\n\x1b]0;b\x07\n")
-    )
+def test_the_answer_of_an_admin_port_is_escaped(admin_port, command):
+    admin_port(b"a: 1\n\x1b]0;b\x07\n")
     assert CliRunner().invoke(mesh, command).output == "a: 1\n^[]0;b\\x07\n"
 
 

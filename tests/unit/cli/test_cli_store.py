@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant import __version__
 from sextant.cli.commands.store import check
 from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.endpoints import size_text
@@ -69,6 +70,13 @@ def store(cli, server, monkeypatch):
 
 
 # settings
+
+
+def test_version_prints_json_except_as_etcdctl(cli):
+    assert json.loads(cli("store", "version", "-o", "json").out) == {"version": __version__, "apiVersion": "3.6"}
+    text = f"sextant version: {__version__}\nAPI version: 3.6\n"
+    assert cli("store", "version").out == text
+    assert cli("run", "etcdctl", "version", "-w", "json").out == text
 
 
 def test_settings_stand_before_or_after_and_the_last_counts(store, cli, server, monkeypatch):

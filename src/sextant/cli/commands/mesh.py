@@ -3,8 +3,10 @@
 import fnmatch
 import io
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -130,7 +132,7 @@ def _proxy_id(connection: Connection, proxy: str) -> str:
     return f"{found['name']}.{found['namespace']}"
 
 
-def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:
+def _ask_envoy(connection: Connection, proxy: str, *requests: str, print_body: Callable[[str], None] = show) -> int:
     """Send each ``METHOD TARGET`` to the admin port of ``[TYPE/]NAME[.NAMESPACE]``, and print the last answer."""
     from sextant.cli.kubectl.pods import named_pods
     from sextant.cli.kubectl.port_forward import exchange
@@ -143,7 +145,7 @@ def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:
         for request in requests:
             head = f"{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
             body = _body_of(await exchange(opened, pod, ADMIN_PORT, head.encode()), proxy)
-        show(body.rstrip())
+        print_body(body.rstrip())
         return exit_codes.OK
 
     return session.run(connection, ask)
@@ -162,6 +164,16 @@ def _body_of(answer: bytes, proxy: str) -> str:
     if response.status != 200:
         raise click.ClickException(body.partition("\n")[0].removeprefix("error: "))
     return body
+
+
+def _show_log_levels(output: str, listing: str) -> None:
+    """Print Envoy's ``/logging``, which has only a text form: a heading, then an indented line for each logger."""
+    if output not in DOCUMENT_FORMATS:
+        show(listing)
+    elif levels := dict(re.findall(r"(?m)^ +(\S+): (\w+)$", listing)):
+        _show(output, {"loggers": levels}, listing)
+    else:
+        raise click.ClickException(f"the proxy's answer lists no log levels: {listing!r:.200}")
 
 
 def _show(output: str, data: object, text: str) -> None:
@@ -312,7 +324,7 @@ def proxy_config(
 ) -> int:
     """Show a proxy's configuration or log levels. PROXY is [TYPE/]NAME[.NAMESPACE] or, except for log, an app.
 
-    With all, a filter narrows only the tables that have its column. With log, filters and --output have no effect.
+    With all, a filter narrows only the tables that have its column. With log, filters have no effect.
 
     \b
     Examples:
@@ -324,7 +336,8 @@ def proxy_config(
         changes = sorted(
             urlencode({"paths" if ":" in part else "level": part} if part else {}) for part in level.split(",")
         )
-        return _ask_envoy(connection, proxy, *(f"POST /logging?{change}" for change in changes))
+        requests = [f"POST /logging?{change}" for change in changes]
+        return _ask_envoy(connection, proxy, *requests, print_body=partial(_show_log_levels, output))
     if level:
         raise click.UsageError("--level goes with log")
     views = {

@@ -5,6 +5,7 @@ import click
 from sextant import __version__
 from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.endpoints import cluster_option, targets_of
+from sextant.cli.commands.store.printers import print_json
 from sextant.cli.commands.store.settings import Command, Group, Settings
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
@@ -119,11 +120,15 @@ def defrag(settings: Settings) -> int:
 
 
 @click.command(cls=Command)
-def version() -> None:
+@click.pass_obj
+def version(settings: Settings) -> None:
     """Print the version of this command and of the API that it speaks.
 
     \b
     Examples:
       sextant store version
     """
-    click.echo(f"sextant version: {__version__}\nAPI version: {API_VERSION}")
+    if settings.write_out == "json" and not settings.is_etcdctl:  # etcdctl prints text in every format
+        print_json({"version": __version__, "apiVersion": API_VERSION})
+    else:
+        click.echo(f"sextant version: {__version__}\nAPI version: {API_VERSION}")

@@ -46,6 +46,8 @@ class Settings:
     hex: bool = False
     cluster: bool = False
     debug: bool = False
+    is_etcdctl: bool = False
+    """Whether the command runs as the drop-in replacement for etcdctl."""
 
     @property
     def output(self) -> Output:
