@@ -250,6 +250,32 @@ def test_a_kept_user_has_an_init_process_and_may_ping(rootless_docker, folder, s
 
 
 @pytest.mark.parametrize("start", ["compose --yes up --detach", "dev --once --yes"])
+def test_a_sharer_that_asks_for_raw_sockets_has_them(rootless_docker, folder, start):
+    sharer = {"image": "busybox", "command": "sleep 600", "stop_signal": "KILL", "volumes": ["shared:/tmp"]}
+    services = {
+        "web": sharer | {"user": "70", "volumes": ["shared:/tmp", ".:/w"]},
+        "plain": sharer,
+        "probe": sharer | {"cap_add": ["NET_RAW"]},
+    }
+    (folder / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"shared": None}}))
+
+    def run(service, script):
+        done = sextant(rootless_docker, "compose", "exec", "-T", service, "sh", "-ec", script, cwd=folder)
+        assert done.code == 0, done.err
+        return done.out.split()
+
+    started = sextant(rootless_docker, *start.split(), cwd=folder)
+    try:
+        assert started.code == 0, started.err
+        run("web", "touch /w/file; umask 077; echo web >/tmp/file")
+        run("probe", "ping -c 1 127.0.0.1; echo probe >>/tmp/file")
+        assert run("web", "cat /tmp/file") == ["web", "probe"]
+        assert run("plain", "stat -c %u /tmp/file") == ["70"], "the default NET_RAW does not count"
+    finally:
+        sextant(rootless_docker, "compose", "down", "--volumes", cwd=folder)
+
+
+@pytest.mark.parametrize("start", ["compose --yes up --detach", "dev --once --yes"])
 def test_a_user_with_files_in_the_folder_keeps_them_and_is_led_to_reclaim(rootless_docker, folder, start):
     script = "mkdir -m 700 /w/own; mkdir -p /w/data/rows; chown -R 70 /w/own /w/data"
     assert rootless_docker.run(script, HostConfig={"Binds": [f"{folder}:/w"]}).code == 0

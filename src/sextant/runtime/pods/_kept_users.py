@@ -24,6 +24,7 @@ from sextant.runtime.pods._owners import holds_files
 from sextant.runtime.pods._single_owner import mounted_places, place_of
 from sextant.runtime.pods.state import EXITED, RUNNING, Container, Sandbox, State
 from sextant.runtime.pods.usermounts import IDMappedMounts
+from sextant.runtime.spec.oci_spec import security_context
 from sextant.runtime.system._processes import container_pids, uids_of
 
 logger = logging.getLogger("sextant.runtime.containers")
@@ -65,7 +66,7 @@ class KeptUsers:
         if shares.folders or shares.volumes:
             async with self._deciding:
                 others = [one for one in self._state.containers.values() if one is not container]
-                user = await asyncio.to_thread(self._settle, sandbox, spec, shares, others)
+                user = await asyncio.to_thread(self._settle, container, sandbox, spec, shares, others)
         if user != ROOT:
             container.config[_KEPT_USER] = list(user)
         for other in self._state.sharing_layer(container):
@@ -76,7 +77,9 @@ class KeptUsers:
             make_mount_point = partial(self._user_mounts.make_mount_point, container.id)
             await asyncio.to_thread(namespace.nest, spec, user, self._state.directory(container), make_mount_point)
 
-    def _settle(self, sandbox: Sandbox, spec: JSONObject, shares: Shares, others: Sequence[Container]) -> KeptUser:
+    def _settle(
+        self, container: Container, sandbox: Sandbox, spec: JSONObject, shares: Shares, others: Sequence[Container]
+    ) -> KeptUser:
         """Return the kept user, after the volumes have been made ready for it."""
         own = KeptUser(spec["process"]["user"]["uid"], spec["process"]["user"]["gid"])
         for volume in shares.volumes:
@@ -85,7 +88,7 @@ class KeptUsers:
         user = choose(own, shares, Path(spec["root"]["path"]))
         written = [volume.path for volume in shares.volumes if volume.is_writable]
         sharers = {path: self._sharers(path, user, others) for path in written} if user != ROOT else {}
-        if user != ROOT and (obstacle := _obstacle(sandbox, spec, user, shares, sharers)):
+        if user != ROOT and (obstacle := _obstacle(container, sandbox, spec, user, shares, sharers)):
             logger.warning("pod=%s user %d cannot stand for you: %s", sandbox.metadata.get("name"), user.uid, obstacle)
             user = ROOT
         for path in written:
@@ -114,8 +117,23 @@ def _kept_by(container: Container) -> KeptUser:
     return KeptUser(*container.config.get(_KEPT_USER, ROOT))
 
 
+def _node_capabilities(container: Container) -> frozenset[str]:
+    """Return the capabilities that keep a container out of a nested namespace.
+
+    Every container has ``NET_RAW`` by default, so that counts only if the container has asked for it.
+    """
+    added = (security_context(container.config).get("capabilities") or {}).get("addCapabilities") or ()
+    asks_for_raw_sockets = any(name.upper().removeprefix("CAP_") == "NET_RAW" for name in added)
+    return _NODE_CAPABILITIES | {"CAP_NET_RAW"} if asks_for_raw_sockets else _NODE_CAPABILITIES
+
+
 def _obstacle(
-    sandbox: Sandbox, spec: JSONObject, user: KeptUser, shares: Shares, sharers: dict[Path, list[_Sharer]]
+    container: Container,
+    sandbox: Sandbox,
+    spec: JSONObject,
+    user: KeptUser,
+    shares: Shares,
+    sharers: dict[Path, list[_Sharer]],
 ) -> str:
     """Return why a container must stay in the node's user namespace, or "".
 
@@ -126,7 +144,7 @@ def _obstacle(
     process = spec["process"]
     if namespace.joined_path(spec, "pid") not in ("", sandbox.namespaces.get("pid")):
         return "the container shares another's PID namespace"
-    is_privileged = not _NODE_CAPABILITIES.isdisjoint(process["capabilities"]["bounding"])
+    is_privileged = not _node_capabilities(container).isdisjoint(process["capabilities"]["bounding"])
     if process["user"]["uid"] == 0 and (is_privileged or not namespace.joined_path(spec, "network")):
         return "the container needs its capabilities in the node's namespaces"
     rivals = [sharer for found in sharers.values() for sharer in found if user.uid in sharer.stored_uids]
