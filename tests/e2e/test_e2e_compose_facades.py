@@ -88,6 +88,30 @@ def test_a_facade_leaves_the_containers_alone_and_makes_room_for_workloads(compo
     assert not kubectl.get("deployments,services -l sextant.dev/facade-of")["items"]
 
 
+def test_kubectl_replaces_a_facade_with_the_users_own_deployment(compose):
+    verbs = {"created": "create", "applied": "apply", "merged": "apply --server-side"}
+    compose.define(**{name: service("exec httpd -f", user="0") for name in verbs})
+    compose("up -d")
+    kubectl, before = kubectl_of(compose), compose("ps -q").lines
+    kubectl.ok("rollout status deploy --timeout=80s")
+    kubectl.ok("create role patcher --verb=get,patch --resource=deployments")
+    kubectl.ok("create rolebinding patcher --role=patcher --user=patcher")
+    for name, verb in verbs.items():
+        file = compose.cluster.root / f"{name}.yaml"
+        file.write_text(kubectl.ok(f"get deploy/{name} -o yaml"))
+        kubectl.ok(f"apply -f {file}")
+        file.write_text(kubectl.ok(f"create deploy {name} --image={IMAGE} --dry-run=client -o yaml -- sleep inf"))
+        assert 'cannot create resource "deployments"' in kubectl.fails(f"{verb} -f {file} --as=patcher")
+        kubectl.ok(f"{verb} -f {file} --dry-run=server")
+        assert kubectl.path(f"deploy/{name}", "{.spec.paused}") == "true"
+        kubectl.ok(f"{verb} -f {file}")
+        kubectl.ok(f"rollout status deploy/{name} --timeout=80s")
+        assert "sextant.dev/facade" not in json.dumps(kubectl.get(f"deploy/{name}"))
+        kubectl.ok(f"apply -f {file}")
+        kubectl.ok(f"delete -f {file}")
+    assert compose("ps -q").lines == before
+
+
 def test_a_project_of_the_last_release_gets_facades_without_new_containers(compose, last_release):
     define(compose, "v1")
     compose("up -d", f"PYTHONPATH={last_release / 'src'}")

@@ -5,14 +5,17 @@ as containers of Docker's engine has facades with the same names, so that ``kube
 for both. A facade selects the engine's pods, but never starts or owns a pod.
 
 ``sextant compose`` writes an ``Outline`` on the service's headless Service. A controller derives the facades from that
-and from the pods, and an admission plug-in refuses edits that could have no effect.
+and from the pods, and an admission plug-in refuses edits that could have no effect. The API server removes
+a facade when somebody creates or applies a real Deployment or Job with its name.
 """
 
 from collections.abc import Iterable
 
 import msgspec
 
-from sextant.foundation.jsonio import JSONMapping
+from sextant.api._containers import SCHEDULER, is_facade
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 OUTLINE_ANNOTATION = "sextant.dev/outline.v1"
 """On the headless Service of a Compose service: its ``Outline``."""
@@ -26,6 +29,7 @@ COMPLETED = "service_completed_successfully"
 """A service that another one awaits with this condition is described as a Job."""
 
 
+_WORKLOAD_TYPES = (("apps/v1", "Deployment"), ("batch/v1", "Job"))
 _MAX_PORTS = 128
 _MAX_NAME_LENGTH = 63
 _NAME_INFIXES = {"tcp": "port", "udp": "udp"}
@@ -61,6 +65,20 @@ class Outline(msgspec.Struct, frozen=True, rename="camel"):
     def names(self, service: str) -> list[tuple[str, str]]:
         """Return the kind and the name of each facade."""
         return [(self.kind, service), *(("Service", name) for name in self.port_services(service))]
+
+
+def gives_way(stored: JSONObject, new: JSONObject) -> bool:
+    """Whether ``stored`` is a facade that the creation of ``new``, with the same kind and name, replaces.
+
+    Whoever may only create must not be able to remove a real workload, so the facade's label alone is not enough.
+    """
+    if (stored.get("apiVersion"), stored.get("kind")) not in _WORKLOAD_TYPES or not is_facade(stored):
+        return False
+    return _runs_no_pods(stored) and not _runs_no_pods(new) and not meta.finalizers(stored)
+
+
+def _runs_no_pods(workload: JSONObject) -> bool:
+    return bool(workload["spec"]["template"]["spec"].get("schedulerName") == SCHEDULER)
 
 
 def published_ports(entries: Iterable[JSONMapping]) -> list[Port]:

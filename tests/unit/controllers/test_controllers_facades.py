@@ -14,13 +14,14 @@ from sextant._compose.definition import Choice, load_definition
 from sextant._diagnosis.collector import _Reader
 from sextant._project.deploying.applying import Deployer
 from sextant.api._containers import CONTAINER_LABEL, FACADE_LABEL, SCHEDULER, STATE_ANNOTATION
-from sextant.api._facades import OUTLINE_ANNOTATION
+from sextant.api._facades import OUTLINE_ANNOTATION, gives_way
 from sextant.api._workloads.rollout import condition, is_rolled_out
 from sextant.apimachinery import meta
+from sextant.apimachinery.managedfields import LAST_APPLIED
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.client._facades import FACADE_TYPES, withhold_facades
-from sextant.client.rest import DeleteOptions
+from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions, WriteOptions
 from sextant.controllers._facades import controller, status
 from sextant.controllers.deployment import controller as deployments
 from sextant.metrics.kubestate.exporter import exposition
@@ -257,6 +258,79 @@ async def test_the_users_own_deployment_stays(shop):
     assert shop.warnings == ["service web: deployment/web is another object, not its containers"]
     await shop.client.delete(r.DEPLOYMENTS, "web", shop.namespace)
     await shop.has(ALL)
+
+
+def own_job(namespace):
+    pod = {"containers": [{"name": "c", "image": "mine"}], "restartPolicy": "Never"}
+    metadata = {"name": "migrate", "namespace": namespace}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": {"template": {"spec": pod}}}
+
+
+async def create(client, obj, *, dry_run=False):
+    return await client.create(FACADE_TYPES[obj["kind"]], obj, options=WriteOptions(dry_run=dry_run))
+
+
+async def apply_on_server(client, obj, *, dry_run=False):
+    return await client.apply(FACADE_TYPES[obj["kind"]], obj, field_manager="script", dry_run=dry_run)
+
+
+async def apply_on_client(client, obj, *, dry_run=False, fields=("spec",)):
+    patch = {"metadata": {"annotations": {LAST_APPLIED: json.dumps(obj)}}}
+    patch |= {name: obj[name] for name in fields if name in obj}
+    resource, options = FACADE_TYPES[obj["kind"]], WriteOptions(dry_run=dry_run)
+    return await client.patch(
+        resource, meta.name(obj), patch, meta.namespace(obj), content_type=STRATEGIC_PATCH, options=options
+    )
+
+
+@pytest.mark.parametrize("write", [create, apply_on_server, apply_on_client])
+@pytest.mark.parametrize("own_object", [own_deployment, own_job])
+async def test_the_users_own_object_replaces_a_facade(shop, write, own_object):
+    await shop.announce()
+    await shop.has(ALL)
+    own = own_object(shop.namespace)
+    address = FACADE_TYPES[own["kind"]], meta.name(own), shop.namespace
+    facade = await shop.client.get(*address)
+    invalid = meta.clone(own)
+    invalid["spec"]["template"]["spec"]["containers"][0]["name"] = "not a name"
+    with pytest.raises(StatusError, match="is invalid"):
+        await write(shop.client, invalid)
+    assert FACADE_LABEL not in meta.labels(await write(shop.client, own, dry_run=True))
+    assert meta.uid(await shop.client.get(*address)) == meta.uid(facade)
+    created = await write(shop.client, own)
+    assert meta.uid(created) != meta.uid(facade)
+    assert "sextant-docker" not in json.dumps(created)
+    assert (LAST_APPLIED in meta.annotations(created)) == (write is apply_on_client)
+    await shop.has(ALL - {f"{own['kind']}/{meta.name(own)}"})
+    with pytest.raises(StatusError, match="already exists"):
+        await create(shop.client, own)
+
+
+@pytest.mark.parametrize("write", [apply_on_server, apply_on_client])
+async def test_a_facade_stays_if_it_or_a_part_of_it_is_applied(shop, write):
+    await shop.announce()
+    await shop.has(ALL)
+    facade = await shop.client.get(r.DEPLOYMENTS, "web", shop.namespace)
+    part = own_deployment(shop.namespace)
+    del part["spec"]
+    for obj in (part, part | {"spec": facade["spec"]}):
+        assert meta.uid(await write(shop.client, obj)) == meta.uid(facade)
+    for spec in ({"replicas": 2}, facade["spec"] | {"paused": False}):
+        with pytest.raises(StatusError, match=f"{REMEDY}|conflict"):
+            await write(shop.client, part | {"spec": spec})
+    with pytest.raises(StatusError, match="already exists"):
+        await create(shop.client, part | {"spec": facade["spec"]})
+    annotated_only = await apply_on_client(shop.client, own_deployment(shop.namespace), fields=())
+    assert meta.uid(annotated_only) == meta.uid(facade)
+    for text in ("[]", "{", None):
+        patch = {"metadata": {"annotations": {LAST_APPLIED: text}}, "spec": {}}
+        assert meta.uid(await shop.client.patch(r.DEPLOYMENTS, "web", patch, shop.namespace)) == meta.uid(facade)
+
+
+def test_a_real_job_with_a_facades_label_is_not_replaced():
+    labelled = own_job("shop")
+    labelled["metadata"]["labels"] = {FACADE_LABEL: "migrate"}
+    assert not gives_way(labelled, own_job("shop"))
 
 
 async def test_withdrawn_services_have_no_facades_at_once(shop):

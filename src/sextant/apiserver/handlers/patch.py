@@ -14,6 +14,7 @@ from sextant.apimachinery import field, meta, status, typed
 from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind
+from sextant.apimachinery.managedfields import LAST_APPLIED
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
 from sextant.apimachinery.patch import merge as merge_patch
@@ -21,10 +22,11 @@ from sextant.apimachinery.patch import strategic_merge as strategic_patch
 from sextant.apimachinery.patch.errors import check_nesting
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers._apply import applying
+from sextant.apiserver.handlers._facades import FacadeGivesWay, replacement_of
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
-from sextant.apiserver.objects.contract import Transform
+from sextant.apiserver.objects.contract import Transform, WriteResult
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.body import (
@@ -69,19 +71,35 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         patched = await ctx.slicer.run(_patching, ctx, registered, body, media_type)
 
     async def transform(old: JSONObject | None) -> JSONObject:
+        if old is not None and (manifest := await replacement_of(old, ctx, body, is_apply=is_apply)):
+            await environment.require_create(ctx)
+            workload = await (patched(None) if is_apply else _as_created_by_kubectl(ctx, registered, manifest))
+            _check_identity(ctx, registered, workload)
+            workload["metadata"].pop("resourceVersion", None)  # as in any apply that creates
+            raise FacadeGivesWay(workload)
         new = await patched(old)
         _check_identity(ctx, registered, new)
         return new
 
-    written = await registered.store.update(
-        ctx.info.namespace,
-        ctx.info.name,
-        transform,
-        subresource=ctx.info.subresource,
-        allow_create=is_apply and not ctx.info.subresource,
-        options=options,
-    )
+    try:
+        written = await registered.store.update(
+            ctx.info.namespace,
+            ctx.info.name,
+            transform,
+            subresource=ctx.info.subresource,
+            allow_create=is_apply and not ctx.info.subresource,
+            options=options,
+        )
+    except FacadeGivesWay as replacement:
+        created = await registered.store.create(replacement.workload, namespace=ctx.info.namespace, options=options)
+        written = WriteResult(created, created=True)
     return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
+
+
+async def _as_created_by_kubectl(ctx: RequestContext, registered: RegisteredResource, manifest: bytes) -> JSONObject:
+    """Return the object that a client-side apply creates of a manifest, with checked fields and with defaults."""
+    annotated = {"metadata": {"annotations": {LAST_APPLIED: manifest.decode()}}}
+    return await _patching(ctx, registered, manifest, MERGE_PATCH)(annotated)
 
 
 def accepted_types(registered: RegisteredResource) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
+from sextant.api._facades import gives_way
 from sextant.apimachinery import meta, status
 from sextant.apimachinery._semantic import respelled
 from sextant.apimachinery.field import FieldError
@@ -216,11 +217,23 @@ class GenericStore:
         else:
             objectmeta.check_no_version(obj)
             revision = await write_fenced(reservations, write)
+        if revision is None and await self._remove_facade(key, obj, dry_run=options.dry_run):
+            revision = 0 if options.dry_run else await write_fenced(reservations, write)
         if revision is None:
             raise await self._already_exists(key, meta.name(obj))
         if revision:
             obj["metadata"]["resourceVersion"] = str(revision)
         return self.view.as_read(obj, self.kind.storage_version)
+
+    async def _remove_facade(self, key: bytes, new: JSONObject, *, dry_run: bool) -> bool:
+        """Remove the Compose service's facade that has the name of ``new``. Return whether there was one."""
+        for _ in range(_WRITE_ATTEMPTS):
+            found = await self.kind.objects.get(key)
+            if found is None or not gives_way(stored := orjson.loads(found.value), new):
+                return False
+            if await self._remove(found, stored, dry_run=dry_run):
+                return True
+        return False
 
     async def _already_exists(self, key: bytes, name: str) -> status.StatusError:
         error = status.already_exists(self.rules.group_resource, name)

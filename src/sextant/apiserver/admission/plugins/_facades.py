@@ -56,6 +56,7 @@ def _refuse(request: AdmissionRequest, facade: JSONObject) -> NoReturn:
     reason = (
         f"it only describes the containers of the Compose service {service}. Use 'sextant compose up --scale' or "
         "'sextant compose restart', or edit the Compose file and run 'sextant compose up'. "
-        "With SEXTANT_COMPOSE_KUBERNETES=1, 'up' makes real workloads. To use the name otherwise, delete it first"
+        "With SEXTANT_COMPOSE_KUBERNETES=1, 'up' makes real workloads. "
+        "To use the name otherwise, apply a whole Deployment or Job of your own, or delete this object first"
     )
     raise status.forbidden(request.group_resource, request.name, reason)
