@@ -110,6 +110,7 @@ def test_files_that_no_runtime_of_this_machine_salvages_are_fetched_or_keep_thei
     assert (replaced.code, written_files.lost(project.folder, files)) == (0, []), replaced.err
     others = dict(written_files.set_aside(project.folder)).keys() - files.keys()
     assert others == {"init.py", "report.csv", "db.sqlite3", "db.sqlite3-wal"}, replaced.err
+    assert "until it stops are saved only in volumes" in replaced.err
 
     run_unnoticed(project, "-c", "import os; os.open('closed', os.O_CREAT, 0)", namespace="other")
     refused = project.dev("--delete")

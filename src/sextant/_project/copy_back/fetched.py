@@ -189,13 +189,14 @@ class FetchedFiles:
             saved.setdefault(name, version.digest)
         async with reader as pod, folder.turn():
             await archive_changed(files_of(pod), mounts, saved, folder, self.tell)
+        if _is_running(writer):  # Kubernetes offers no way to read the files of a container that has stopped
+            self.tell(f"warning: files that {writer.name} writes from now until it stops are saved only in volumes")
 
     def _reader(self, writer: Writer, idle: Sequence[str]) -> contextlib.AbstractAsyncContextManager[JSONObject] | None:
         """Return the pod by way of which a container's files are read, if there can be one."""
-        status = _status_of(writer)
-        if "running" in status.get("state", ()):
+        if _is_running(writer):
             return contextlib.nullcontext(writer.pod)
-        if writer.keeps_files and status.get("containerID", "").startswith(_OWN_RUNTIME):
+        if writer.keeps_files and _status_of(writer).get("containerID", "").startswith(_OWN_RUNTIME):
             return reader_of(self.client, writer.pod, writer.container, idle)
         return None
 
@@ -250,6 +251,10 @@ def _unsaved(listing: Mapping[str, Version], saved: Mapping[str, str], folder: F
 
 def _containers_in(pod: JSONObject) -> list[JSONObject]:
     return [*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or ())]
+
+
+def _is_running(writer: Writer) -> bool:
+    return "running" in _status_of(writer).get("state", ())
 
 
 def _status_of(writer: Writer) -> JSONObject:
