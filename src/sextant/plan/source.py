@@ -263,7 +263,8 @@ class _Reader:
         """Report at most once a second, since each report is a line in the log of a CI job."""
         if (now := self._client.clock.monotonic()) >= self._next_progress:
             self._next_progress = now + 1
-            self._progress(f"Reading the cluster: {self._total:,} {'object' if self._total == 1 else 'objects'}")
+            noun = "object" if self._total == 1 else "objects"
+            self._progress(f"Reading the cluster: {self._total:,} {noun} so far")
 
 
 async def _each(work: Callable[..., Awaitable[T]], items: Iterable[object]) -> list[T]:
