@@ -72,9 +72,14 @@ def gives_way(stored: JSONObject, new: JSONObject) -> bool:
 
     Whoever may only create must not be able to remove a real workload, so the facade's label alone is not enough.
     """
-    if (stored.get("apiVersion"), stored.get("kind")) not in _WORKLOAD_TYPES or not is_facade(stored):
+    if not (may_replace_facade(new) and is_facade(stored) and stored.get("kind") == new["kind"]):
         return False
-    return _runs_no_pods(stored) and not _runs_no_pods(new) and not meta.finalizers(stored)
+    return _runs_no_pods(stored) and not meta.finalizers(stored)
+
+
+def may_replace_facade(new: JSONObject) -> bool:
+    """Whether an object is a Deployment or Job that runs pods."""
+    return (new.get("apiVersion"), new.get("kind")) in _WORKLOAD_TYPES and not _runs_no_pods(new)
 
 
 def _runs_no_pods(workload: JSONObject) -> bool:

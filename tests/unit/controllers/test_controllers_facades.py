@@ -19,6 +19,7 @@ from sextant.api._workloads.rollout import condition, is_rolled_out
 from sextant.apimachinery import meta
 from sextant.apimachinery.managedfields import LAST_APPLIED
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.persistence.keyrange import ObjectStorage
 from sextant.client import resources as r
 from sextant.client._facades import FACADE_TYPES, withhold_facades
 from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions, WriteOptions
@@ -325,6 +326,40 @@ async def test_a_facade_stays_if_it_or_a_part_of_it_is_applied(shop, write):
     for text in ("[]", "{", None):
         patch = {"metadata": {"annotations": {LAST_APPLIED: text}}, "spec": {}}
         assert meta.uid(await shop.client.patch(r.DEPLOYMENTS, "web", patch, shop.namespace)) == meta.uid(facade)
+
+
+@pytest.mark.parametrize("race", ["deleted", "made again"])
+async def test_the_users_own_object_wins_a_race_with_the_controller(shop, monkeypatch, race):
+    await shop.announce()
+    await shop.has(ALL)
+    get, remove = ObjectStorage.get, ObjectStorage.remove
+
+    async def delete_first(objects, key):
+        if key.endswith(f"/jobs/{shop.namespace}/migrate".encode()):
+            monkeypatch.undo()
+            await remove(objects, key, (await get(objects, key)).revision)
+        return await get(objects, key)
+
+    async def make_again(objects, key, revision):
+        monkeypatch.undo()
+        facade = await get(objects, key)
+        removed = await remove(objects, key, revision)
+        await objects.create(key, facade.value)
+        return removed
+
+    monkeypatch.setattr(ObjectStorage, *(("get", delete_first) if race == "deleted" else ("remove", make_again)))
+    assert FACADE_LABEL not in meta.labels(await create(shop.client, own_job(shop.namespace)))
+    assert (ObjectStorage.get, ObjectStorage.remove) == (get, remove), "the race has not happened"
+
+
+async def test_concurrent_applies_replace_a_facade_once_and_all_succeed(shop):
+    await shop.announce()
+    await shop.has(ALL)
+    own = own_deployment(shop.namespace)
+    applied = await asyncio.gather(*(apply_on_server(shop.client, own) for _ in range(8)))
+    assert len({meta.uid(obj) for obj in applied}) == 1
+    owners = [entry for obj in applied for entry in obj["metadata"]["managedFields"] if entry["manager"] == "script"]
+    assert all(entry["fieldsV1"] == owners[0]["fieldsV1"] for entry in owners)
 
 
 def test_a_real_job_with_a_facades_label_is_not_replaced():

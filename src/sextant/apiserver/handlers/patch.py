@@ -3,8 +3,9 @@
 The patch is applied to the live object as the client sees it, and again when somebody else wrote in between.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import orjson
@@ -26,7 +27,7 @@ from sextant.apiserver.handlers._facades import FacadeGivesWay, replacement_of
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
-from sextant.apiserver.objects.contract import Transform, WriteResult
+from sextant.apiserver.objects.contract import Transform, WriteOptions, WriteResult
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.body import (
@@ -81,19 +82,36 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         _check_identity(ctx, registered, new)
         return new
 
+    update = partial(
+        registered.store.update,
+        ctx.info.namespace,
+        ctx.info.name,
+        transform,
+        subresource=ctx.info.subresource,
+        allow_create=is_apply and not ctx.info.subresource,
+        options=options,
+    )
     try:
-        written = await registered.store.update(
-            ctx.info.namespace,
-            ctx.info.name,
-            transform,
-            subresource=ctx.info.subresource,
-            allow_create=is_apply and not ctx.info.subresource,
-            options=options,
-        )
+        written = await _update_or_replace(update, ctx, registered, options)
+    except status.StatusError as error:
+        if error.reason != "AlreadyExists":
+            raise
+        written = await _update_or_replace(update, ctx, registered, options)  # another request has created the object
+    return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
+
+
+async def _update_or_replace(
+    update: Callable[[], Awaitable[WriteResult]],
+    ctx: RequestContext,
+    registered: RegisteredResource,
+    options: WriteOptions,
+) -> WriteResult:
+    """Run ``update``, or create the workload to which a facade gives way."""
+    try:
+        return await update()
     except FacadeGivesWay as replacement:
         created = await registered.store.create(replacement.workload, namespace=ctx.info.namespace, options=options)
-        written = WriteResult(created, created=True)
-    return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
+        return WriteResult(created, created=True)
 
 
 async def _as_created_by_kubectl(ctx: RequestContext, registered: RegisteredResource, manifest: bytes) -> JSONObject:
