@@ -64,6 +64,26 @@ def test_only_a_step_that_would_see_a_wrong_value_is_corrected(tmp_path):
         adapted(tmp_path, start + "ARG B\nRUN x", B="4\n5")
 
 
+def networks_for_buildah(folder, text):
+    """Return the network flags that buildah gets. Newer buildah lets them override a build's ``--network=none``."""
+    dockerfile = Dockerfile(folder / "Dockerfile", text=text).with_triggers({})
+    stages = BuildahDialect(dockerfile, folder, DockerIgnore(folder), folder, {}).dockerfile.stages
+    return [word for stage in stages for step in stage.instructions for word in str(step).split() if "--net" in word]
+
+
+@pytest.mark.parametrize("layout", ["FROM a\n{}", "FROM a AS first\nONBUILD {}\nFROM first"])
+@pytest.mark.parametrize(
+    ("mode", "left"), [("host", []), ('"host"', []), ("${MODE:-host}", []), ("'none'", ["--network=none"])]
+)
+def test_no_step_asks_buildah_for_the_hosts_network(tmp_path, layout, mode, left):
+    assert networks_for_buildah(tmp_path, layout.format(f"RUN --network={mode} x")) == left
+
+
+def test_an_unknown_network_mode_is_refused(tmp_path):
+    with pytest.raises(InvalidArgumentError, match="Dockerfile:2: invalid network mode 'bridge'"):
+        networks_for_buildah(tmp_path, "FROM a\nRUN --network=bridge x")
+
+
 @pytest.mark.parametrize("start", ["", "FROM a\n"])
 @pytest.mark.parametrize("growth", ["$A$A", "${A//a/aa}", "${B:-$A$A}"])
 def test_variables_that_grow_without_bound_are_refused_with_their_line(tmp_path, start, growth):

@@ -40,8 +40,8 @@ _HIDES_LOCK_FILES = (1, 29)
 """Older buildah keeps the lock of a cache in a file among the cached ones."""
 _PORTS = re.compile(r"\d+(-\d+)?(/\w+)?")
 _HEREDOCS = "sextant-heredocs"
-_HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=.*)")
-"""Flags that change nothing here: ``RUN`` has the host's network anyway."""
+_HINTS = re.compile(r"--(security=sandbox|start-interval=.*)")
+"""Flags that change nothing here."""
 _MOUNT_KEYS = {"dst": "target", "destination": "target", "src": "source", "readwrite": "rw", "readonly": "ro"}
 _MOUNT_KEYS["size"] = "tmpfs-size"
 _PACKAGE_CACHE = re.compile(r"/(var/(cache|lib)|etc)/(apt|apk|dnf|libdnf5|yum|zypp|pacman)\b|/var/cache/?$")
@@ -145,7 +145,7 @@ class BuildahDialect:
         flags = [flag for flag in instruction.flags if not _HINTS.fullmatch(flag)]
         flags = [flag for flag in flags if expand(flag, scope.variables) != "--chmod="]
         if instruction.keyword == "RUN":
-            return self._run(instruction, flags, scope)
+            return self._run(instruction, self._on_builds_network(flags, scope, instruction.line), scope)
         flags = [self._without_undeclared(flag, scope) for flag in flags]
         if instruction.heredocs:
             return self._copy_of_heredocs(replace(instruction, flags=tuple(flags)), scope)
@@ -156,6 +156,24 @@ class BuildahDialect:
             flags += self._excludes_below_sources(instruction, scope)
             instruction = self._with_cache_mark(instruction, scope)
         return replace(instruction, flags=tuple(flags))
+
+    def _on_builds_network(self, flags: list[str], scope: Scope, line: int) -> list[str]:
+        """Drop a ``RUN``'s ``--network`` unless it is ``none``, as buildah would let it out of an isolated build.
+
+        Any other build has the host's network anyway.
+        """
+        kept = []
+        for flag in flags:
+            name, _, mode = evaluate(flag, scope.variables).partition("=")
+            if name != "--network":
+                kept.append(flag)
+            elif mode == "none":
+                kept.append("--network=none")
+            elif mode not in ("default", "host"):
+                raise InvalidArgumentError(
+                    f"{self._path}:{line}: invalid network mode {mode!r} (valid values: default, host, none)"
+                )
+        return kept
 
     def _without_undeclared(self, flag: str, scope: Scope) -> str:
         """Expand an owner or a mode in which buildah would use a build argument that the stage has not declared."""

@@ -45,6 +45,8 @@ INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
 """The build arguments that every ``RUN`` gets, also if the Dockerfile does not declare them."""
 _PREDEFINED_ARGUMENT = re.compile(r"(?i:(https?|ftp|no|all)_proxy)|BUILDKIT_\w+|SOURCE_DATE_EPOCH")
 _FLAG = re.compile(r"(--\S+)\s*")
+_TRIGGER_TO_MOVE = re.compile(r"(?i)ARG|ENV|SHELL|RUN\s+(--mount=\S+\s+)*--(?!mount=)")
+"""An ``ONBUILD`` instruction that sets variables, or a ``RUN`` with another flag than ``--mount``."""
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
 _TAR_ARCHIVE = re.compile(r"^(?!https?://).*\.(tar(\.\w+)?|t[gbx]z2?)$")  # ADD does not unpack a download
 _SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")
@@ -293,7 +295,7 @@ class Dockerfile:
     def with_triggers(self, triggers: Mapping[str, Sequence[str]]) -> "Dockerfile":
         """Return a copy whose stages begin with the ``ONBUILD`` instructions of their base images, given by name.
 
-        If variables are involved, those of the Dockerfile's own stages are moved to where they run, too.
+        If variables or a network are involved, those of the Dockerfile's own stages are moved to where they run, too.
         """
         result = Dockerfile(self.path, self.build_args, self.target, self.substitutes, self.text)
         for stage, original in zip(result.stages, self.stages, strict=True):
@@ -301,7 +303,7 @@ class Dockerfile:
                 steps = _instructions("\n".join(triggers.get(stage.base, ())).split("\n"), "\\", Path(stage.base))
                 stage.instructions[:0] = [replace(step, line=0) for step in steps]
         keywords = {step.keyword for stage in self.needed_stages() for step in stage.instructions}
-        if "ARG" in keywords or any(re.match(r"(?i)ARG|ENV|SHELL", trigger) for trigger in self.own_triggers()):
+        if "ARG" in keywords or any(map(_TRIGGER_TO_MOVE.match, self.own_triggers())):
             result._move_own_triggers()
         return result
 
