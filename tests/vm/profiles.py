@@ -74,9 +74,9 @@ class Profile:
 
 
 DEBIAN_13 = Profile("debian13", "trixie", data=("kubectl",))
-FIREWALLD = Profile("firewalld", "bookworm", ("workstation", "firewalld"))
+FIREWALLD = Profile("firewalld", "bookworm", ("workstation", "firewalld", "crun"))
 UFW = Profile("ufw", "bookworm", ("workstation", "ufw"))
-WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics", "builder"), cpu="Nehalem")
+WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics", "builder", "crun"), cpu="Nehalem")
 ARM64 = Profile("arm64", "trixie", architecture="arm64", cpu="cortex-a72")
 PROFILES = (DEBIAN_13, FIREWALLD, WITHOUT_AVX2, UFW, ARM64)
 NFS_SERVER = Profile("nfs", "bookworm", ("nfs",))

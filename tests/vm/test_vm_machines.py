@@ -131,6 +131,14 @@ def test_apparmor_confines_a_container(guest: Guest, cluster: None) -> None:
     assert guest.ok("cat /proc/$(pgrep --full '^sleep infinity')/attr/current") == "sextant-default (enforce)\n"
 
 
+@on(FIREWALLD, WITHOUT_AVX2)
+def test_crun_runs_the_pods_and_confines_an_exec(guest: Guest, cluster: None) -> None:
+    assert re.search(r"^OCI runtime +ok +crun", guest.ok("sextant doctor"), re.MULTILINE)
+    assert in_client(guest, "cat /proc/self/attr/current") == "sextant-default (enforce)\n"
+    assert in_client(guest, "cat /proc/self/cgroup") == in_client(guest, "cat /proc/1/cgroup")
+    assert in_client(guest, "mknod /dev/other-console c 5 1 2>/dev/null || echo refused") == "refused\n"
+
+
 @on()
 def test_the_first_screen_of_the_readme(guest: Guest, cluster: None) -> None:
     assert_first_screen(guest)
