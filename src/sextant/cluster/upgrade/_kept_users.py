@@ -26,6 +26,10 @@ _IN_USE = (
     "0.4.0 and earlier would take a container's user for root in its files. Stop the cluster with 'sextant down' first,"
     " which deletes nothing"
 )
+_NO_IDS = (
+    "the owners of the containers' files cannot be restored for 0.4.0 and earlier, since you no longer have"
+    " subordinate ids. Put your former ranges back into /etc/subuid and /etc/subgid"
+)
 
 
 def restore_owners(layout: Layout, earlier: Build | None, *, force: bool) -> None:
@@ -37,7 +41,11 @@ def restore_owners(layout: Layout, earlier: Build | None, *, force: bool) -> Non
 
     version = re.match(r"(\d+)\.(\d+)\.(\d+)", earlier.release) if earlier else None
     knows_kept_users = version is not None and tuple(map(int, version.groups())) > _LAST_RELEASE_WITHOUT
-    if knows_kept_users or os.geteuid() == 0 or not (layout.runtime.exists() and support.has_ids()):
+    if knows_kept_users or os.geteuid() == 0 or not layout.runtime.exists():
+        return
+    if not support.has_ids():
+        if any(trees.kept_user(holder) != ROOT for holder in (*_volumes(layout), *_layers(layout))):
+            raise SextantError(_NO_IDS)
         return
     command = (sys.executable, "-P", "-m", __name__, str(layout.root), *(["--force"] if force else []))
     done = run_blocking(*command, env=os.environ | {"PATH": search_path()}, timeout_seconds=None)
@@ -45,9 +53,16 @@ def restore_owners(layout: Layout, earlier: Build | None, *, force: bool) -> Non
         raise SextantError(done.stderr.strip() or f"restoring the owners in volumes has ended with {done.returncode}")
 
 
+def _volumes(layout: Layout) -> list[Path]:
+    return [*volume_places(layout), *layout.runtime.glob("docker/containers/*/given")]
+
+
+def _layers(layout: Layout) -> list[Path]:
+    return list(layout.runtime.glob("snapshots/*"))
+
+
 def _restore_as_root(layout: Layout, *, node_runs: bool, force: bool) -> None:
-    volumes = [*volume_places(layout), *layout.runtime.glob("docker/containers/*/given")]
-    layers = list(layout.runtime.glob("snapshots/*"))
+    volumes, layers = _volumes(layout), _layers(layout)
     if node_runs and any(trees.kept_user(layer) != ROOT for layer in layers):
         for volume in volumes if force else ():
             if (record := trees.read_record(volume)) and not record.pending:
