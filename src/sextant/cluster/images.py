@@ -3,7 +3,7 @@
 import asyncio
 import json
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -97,9 +97,19 @@ class NodeImageStore:
     async def load(self, image: LocalImage, name: str, *aliases: str) -> None:
         """Import the image under ``name`` and its ``aliases``, sending only the blobs that the node lacks."""
         self.require_node()
-        present = set(ContentStore(self._layout.runtime / "content").digests())
+        on_node = ContentStore(self._layout.runtime / "content")
+        present = set(on_node.digests())
+        try:
+            await self._import(image, name, aliases, omit=present)
+        except CRIError:
+            has_collected_garbage = not all(map(on_node.has, present))
+            if not has_collected_garbage:
+                raise
+            await self._import(image, name, aliases, omit=())
+
+    async def _import(self, image: LocalImage, name: str, aliases: Sequence[str], *, omit: Container[str]) -> None:
         with tempfile.NamedTemporaryFile(dir=self._layout.run, prefix="image-", suffix=".tar") as archive:
-            await asyncio.to_thread(image.save, Path(archive.name), name, present, aliases=aliases)
+            await asyncio.to_thread(image.save, Path(archive.name), name, omit, aliases=aliases)
             await self.call("ImportImage", {"path": archive.name})
 
     async def prune(self, is_unwanted: Callable[[list[str]], bool]) -> list[str]:
