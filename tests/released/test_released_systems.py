@@ -303,8 +303,7 @@ def test_the_release_finds_everything_after_a_rollback(role, request, tmp_path_f
     with upgraded_from(role, request, tmp_path_factory.mktemp("rollback")) as (cluster, before):
         assert before["workload"].failed_calls() == []
         Kubectl(cluster, "default").ok("create configmap after-upgrade")
-        has_other_defaults = role != "last"  # of telemetry.yaml, metrics.yaml or the alerts
-        assert ("put back" in cluster.sextant("upgrade --rollback", timeout=120).err) == has_other_defaults
+        assert "put back" in cluster.sextant("upgrade --rollback", timeout=120).err
         before["release"].start()
         assert_served(cluster, before)
         before["workload"].assert_whole()

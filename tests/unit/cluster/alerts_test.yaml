@@ -65,6 +65,10 @@ tests:
         values: 1x30
       - series: 'kube_pod_status_phase{job="kube-state-metrics",namespace="d",pod="q",phase="Running"}'
         values: 1x30
+      - series: 'kube_pod_status_phase{job="kube-state-metrics",namespace="d",pod="stopped",phase="Pending"}'
+        values: 1x30
+      - series: 'kube_pod_scheduler{job="kube-state-metrics",namespace="d",pod="stopped",name="sextant-docker"}'
+        values: 1x30
     promql_expr_test:
       - {eval_time: 14m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
       - eval_time: 15m

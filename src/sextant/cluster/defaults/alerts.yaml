@@ -39,7 +39,10 @@ groups:
         annotations:
           summary: "Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} keeps crashing."
       - alert: KubePodNotReady
-        expr: kube_pod_status_phase{job="kube-state-metrics", phase=~"Pending|Unknown"} == 1
+        # A Pending pod of Docker's engine only stands for a container that is stopped.
+        expr: |
+          kube_pod_status_phase{job="kube-state-metrics", phase=~"Pending|Unknown"} == 1
+            unless on (namespace, pod) kube_pod_scheduler{job="kube-state-metrics", name="sextant-docker"}
         for: 15m
         labels: {severity: warning}
         annotations:
