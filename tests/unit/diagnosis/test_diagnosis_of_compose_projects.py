@@ -286,6 +286,12 @@ def test_the_one_cause_is_named_in_composes_words(tmp_path, expected):
     assert not re.search(r"kubectl|\bpods?\b|deployment/|Service|subPath|probe|Tr0ub4dor", text)
 
 
+def test_a_write_to_the_protected_git_folder_leads_to_allow_path(tmp_path):
+    web = fails("chown: /w/.git/HEAD: Read-only file system", volumes=[".:/w", "./.git:/w/.git:ro"])
+    [finding] = diagnose(project(tmp_path, web=web))
+    assert "--allow-path ./.git" in finding.next_step
+
+
 @pytest.mark.parametrize("name", HEALTHY)
 def test_a_healthy_project_has_no_finding(tmp_path, name):
     assert diagnose(project(tmp_path, **HEALTHY[name])) == []

@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
@@ -256,16 +257,20 @@ def _access(app: App, failure: Failure) -> Iterator[Finding]:
     is_not_executable = app.container.last_exit.get("exitCode") == 126 or failure.says(_EXEC_DENIED)
     for mount, path in mounted_paths(failure):
         if failure.kind == "read-only" and mount.is_read_only and mount.source:
-            step = (
-                f"Remove {app.worded(':ro', 'readOnly')} in {app.file}, or mount a volume at the path that it writes."
-            )
-            yield failure.finding(f"it writes to {path}, but {mount} is read-only", step)
+            yield failure.finding(f"it writes to {path}, but {mount} is read-only", _writing_step(app, mount))
         if failure.kind == "permission" and not is_not_executable:
             cause = f"{_user(app)} may not use {path}, which is on {mount}"
             yield failure.finding(cause, storage.ownership_step(app, mount))
         if failure.says("resource busy|EBUSY") and path == mount.target:
             cause = f"it replaces or removes {path}, which it cannot do with the target of {mount}"
             yield failure.finding(cause, f"Mount the folder above it instead, in {app.file}.")
+
+
+def _writing_step(app: App, mount: Mount) -> str:
+    if app.is_docker and ".git" in mount.host_path.split("/"):
+        allow = f"--allow-path {shlex.quote(mount.source)}"
+        return f"Sextant mounts .git read-only. Keep the program out of it, or start the project with {allow}."
+    return f"Remove {app.worded(':ro', 'readOnly')} in {app.file}, or mount a volume at the path that it writes."
 
 
 def _stale_volume(app: App, failure: Failure) -> Iterator[Finding]:
