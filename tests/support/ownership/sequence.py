@@ -220,11 +220,17 @@ class Sequence:
             self._started_by_sextant(self._form_of_sextants_choice())
 
     def _to_workloads(self) -> None:
-        if self.project.forms == {CONTAINERS}:
+        if self.project.forms == {CONTAINERS} or self._has_only_containers_from_after_a_snapshot():
             self._down(SEXTANT)
             self._check()
         self._compose(SEXTANT, "up", "-d", SEXTANT_COMPOSE_KUBERNETES="1")
         self._started_by_sextant(WORKLOADS)
+
+    def _has_only_containers_from_after_a_snapshot(self) -> bool:
+        """A restore keeps such containers, stopped, though the restored project has no form."""
+        if self.project.forms or self.machine.release == "0.3.0":
+            return False
+        return bool(self.machine.engine.ok("GET", "/containers/json", all=1))
 
     def _to_containers(self) -> None:
         self._down(SEXTANT)
