@@ -288,7 +288,7 @@ def test_the_one_cause_is_named_in_composes_words(tmp_path, expected):
 
 def test_a_write_to_the_protected_git_folder_leads_to_allow_path(tmp_path):
     web = fails("chown: /w/.git/HEAD: Read-only file system", volumes=[".:/w", "./.git:/w/.git:ro"])
-    [finding] = diagnose(project(tmp_path, web=web))
+    [finding] = [one for one in diagnose(project(tmp_path, web=web)) if not one.caused_by]
     assert "--allow-path ./.git" in finding.next_step
 
 
