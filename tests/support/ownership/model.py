@@ -41,6 +41,8 @@ class Project:
     removal: Removal | None = None
     is_moved: bool = False
     """The folder has moved, and the services still name its old path."""
+    is_move_unconfirmed: bool = False
+    """The folder has moved since Sextant's last ``up`` or ``dev``, so its ``down -v`` needs the project's name."""
     has_crashed: bool = False
     tools: set[str] = field(default_factory=set)
     """The Composes that have ever been used."""

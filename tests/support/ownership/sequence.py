@@ -208,6 +208,7 @@ class Sequence:
 
     def _sextant_up(self) -> None:
         self._compose(SEXTANT, "up", "-d")
+        self.project.is_move_unconfirmed = False
         self._started_by_sextant(self._form_of_sextants_choice())
 
     def _sextant_start(self) -> None:
@@ -224,6 +225,7 @@ class Sequence:
             self._down(SEXTANT)
             self._check()
         self._compose(SEXTANT, "up", "-d", SEXTANT_COMPOSE_KUBERNETES="1")
+        self.project.is_move_unconfirmed = False
         self._started_by_sextant(WORKLOADS)
 
     def _has_only_containers_from_after_a_snapshot(self) -> bool:
@@ -240,6 +242,7 @@ class Sequence:
     def _dev(self) -> None:
         self.project.tools.add(SEXTANT)
         self.machine.succeed("dev", "--once")
+        self.project.is_move_unconfirmed = False
         self._started_by_sextant(WORKLOADS, DEV)
 
     def _docker_up(self) -> None:
@@ -273,6 +276,8 @@ class Sequence:
     def _down_with_volumes(self, tool: str) -> None:
         if tool == DOCKER and WORKLOADS in self.project.forms:  # It may fail at the volume that the workloads use.
             self._compose(tool, "down", "-v")
+        elif tool == SEXTANT and self.project.is_move_unconfirmed:
+            self._compose(tool, "-p", PROJECT, "down", "-v")
         else:
             self._compose_succeeds(tool, "down", "-v")
         self._collect()
@@ -289,6 +294,7 @@ class Sequence:
     def _move(self) -> None:
         self.machine.move_project(len(self.taken))
         self.project.is_moved = bool(self.project.forms)
+        self.project.is_move_unconfirmed = True
 
     # ------------------------------------------------------------------------------------------- snapshots and backups
     def _saved(self, name: str) -> Saved:
