@@ -49,7 +49,8 @@ def key_id(key: PublicKey) -> str:
 
 def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
     header = {"kid": key_id(key.public_key()), "typ": None}
-    return str(_jwt().api_jws.encode(orjson.dumps(dict(claims)), key, _algorithm(key.public_key()), header))
+    signer = _jwt().Key.load(key, _algorithm(key.public_key()))
+    return str(_jwt().api_jws.encode(orjson.dumps(dict(claims)), signer, headers=header))
 
 
 def unverified_claims(token: str) -> dict[str, Any]:
@@ -80,7 +81,7 @@ def verify(token: str, keys: Mapping[str, PublicKey], algorithms: Sequence[str] 
     for key in [keys[name]] if name in keys else keys.values():
         if algorithm == _algorithm(key) or (isinstance(key, rsa.RSAPublicKey) and not algorithm.startswith("ES")):
             with suppress(jwt.PyJWTError):
-                _verifier().decode(token, key, [algorithm])
+                _verifier().decode(token, jwt.Key.load(key, algorithm, jws=_verifier()), [algorithm])
                 return unverified_claims(token)
     raise TokenError("token signature does not hold")
 
