@@ -267,7 +267,7 @@ def _access(app: App, failure: Failure) -> Iterator[Finding]:
 
 
 def _writing_step(app: App, mount: Mount) -> str:
-    if app.is_docker and ".git" in mount.host_path.split("/"):
+    if app.is_compose and ".git" in mount.host_path.split("/"):
         allow = f"--allow-path {shlex.quote(mount.source)}"
         return f"Sextant mounts .git read-only. Keep the program out of it, or start the project with {allow}."
     return f"Remove {app.worded(':ro', 'readOnly')} in {app.file}, or mount a volume at the path that it writes."
