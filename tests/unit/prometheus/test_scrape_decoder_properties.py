@@ -10,6 +10,7 @@ from itertools import accumulate, pairwise
 import pytest
 from google.protobuf.message import DecodeError
 from google.protobuf.proto import parse_length_prefixed
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
@@ -46,6 +47,8 @@ def exemplars(*holders):
 
 
 def side(spans, counts):
+    # Prometheus refuses an offset or length of another wire type, which protobuf's decoder takes for an unknown field.
+    require(all(field.field_number > 2 for span in spans for field in UnknownFieldSet(span)))
     require(sum(span.length for span in spans) == len(counts))
     require(not any(count < 0 for count in counts) and all(span.offset >= 0 for span in spans[1:]))
     ends = accumulate(span.offset + span.length for span in spans)
