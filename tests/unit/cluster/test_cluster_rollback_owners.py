@@ -9,10 +9,25 @@ from sextant.cluster.rootless import support
 from sextant.cluster.upgrade import _kept_users
 from sextant.foundation.errors import SextantError
 from sextant.runtime._keep_id import trees
-from sextant.runtime._keep_id.ids import KeptUser
+from sextant.runtime._keep_id.ids import ROOT, KeptUser
 
 
-def test_a_user_who_has_lost_their_subordinate_ids_is_refused_only_with_exchanged_owners(tmp_path, monkeypatch):
+def keep_a_user(layer):
+    trees.write_record(layer, trees.Record(KeptUser(70, 70)))
+
+
+def interrupt_an_undoing(layer):
+    trees.write_record(layer, trees.Record(ROOT, pending=[((70, 0), (70, 0))]))
+
+
+def damage_the_record(layer):
+    keep_a_user(layer)
+    (name,) = (name for name in os.listxattr(layer) if name.startswith("user.sextant"))
+    os.setxattr(layer, name, b"{")
+
+
+@pytest.mark.parametrize("change", [keep_a_user, interrupt_an_undoing, damage_the_record])
+def test_a_user_without_subordinate_ids_is_refused_only_if_owners_may_be_exchanged(tmp_path, monkeypatch, change):
     layout = Layout(tmp_path)
     layer = layout.runtime / "snapshots/1"
     layer.mkdir(parents=True)
@@ -20,6 +35,6 @@ def test_a_user_who_has_lost_their_subordinate_ids_is_refused_only_with_exchange
     monkeypatch.setattr(support, "has_ids", lambda: False)
     _kept_users.restore_owners(layout, None, force=False)
 
-    trees.write_record(layer, trees.Record(KeptUser(70, 70)))
+    change(layer)
     with pytest.raises(SextantError, match="no longer have subordinate ids"):
         _kept_users.restore_owners(layout, None, force=False)

@@ -44,7 +44,7 @@ def restore_owners(layout: Layout, earlier: Build | None, *, force: bool) -> Non
     if knows_kept_users or os.geteuid() == 0 or not layout.runtime.exists():
         return
     if not support.has_ids():
-        if any(trees.kept_user(holder) != ROOT for holder in (*_volumes(layout), *_layers(layout))):
+        if any(map(trees.may_be_exchanged, (*_volumes(layout), *_layers(layout)))):
             raise SextantError(_NO_IDS)
         return
     command = (sys.executable, "-P", "-m", __name__, str(layout.root), *(["--force"] if force else []))

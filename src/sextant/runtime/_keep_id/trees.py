@@ -52,6 +52,16 @@ def kept_user(holder: Path) -> KeptUser:
     return record.user if record else ROOT
 
 
+def may_be_exchanged(holder: Path) -> bool:
+    """Return whether a tree has exchanged owners, or a record that cannot be read."""
+    if record := read_record(holder):
+        return record.user != ROOT or bool(record.pending)
+    try:
+        return _RECORD in os.listxattr(holder)  # listing needs no permission to read
+    except OSError as error:
+        return error.errno not in (errno.ENOENT, errno.ENOTSUP)
+
+
 def exchange(tree: Path, user: KeptUser, holder: Path) -> None:
     """Make ``tree``, whose record is on ``holder``, look to ``user``'s namespace as it has looked to its writers."""
     with _exchanging:
