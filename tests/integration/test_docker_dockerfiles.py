@@ -15,6 +15,8 @@ from tests.support.peers import needs_peer
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
 SEEDS = (3, 11, 37, 2041, 3031)
+# Where BuildKit's releases disagree, buildah follows Docker's, and the engine's BuildKit follows its own.
+VERDICTS = {"buildah": ["same"], "buildkit": ["same", "newer"]}
 
 
 @needs_peer("buildah")
@@ -24,7 +26,8 @@ def test_generated_dockerfiles_give_dockers_image(real_docker, name):
     dockers = partial(build_on, real_docker)
     with plain_buildkit(real_docker) as plain, BUILDERS[name]() as ours:
         for case in map(generate, SEEDS):
-            assert judge(case, dockers, plain, ours, may_refuse=False) == ("same", []), str(case)
+            verdict, details = judge(case, dockers, plain, ours, may_refuse=False)
+            assert verdict in VERDICTS[name], f"{details}\n{case}"
 
 
 @needs_peer("buildah")
