@@ -22,7 +22,8 @@ from sextant.prometheus.prompb import V1, V2
 from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
-from tests.support.otlp_fuzz import Requests, damaged, varint
+from sextant.wire._otlp_compat.conform import with_valid_text
+from tests.support.otlp_fuzz import Requests, damaged, has_wrong_type, varint
 
 MANY = range(3, int(os.environ.get("SEXTANT_FUZZ_SEEDS", "200")))
 pytestmark = pytest.mark.parametrize("seeds", [range(3), pytest.param(MANY, marks=pytest.mark.long)])
@@ -138,14 +139,24 @@ def test_buckets_are_those_of_the_decoded_points(seeds):
             assert MESSAGES[shown.title()].FromString(encode_value(ours, shown)) == getattr(metric, shown), seed
 
 
-def test_the_server_refuses_what_protobuf_refuses_and_ignores_the_encoding(seeds):
+def accepted_form(data):
+    """Return what protobuf decodes once invalid UTF-8 is replaced, or None if the request is malformed."""
+    try:
+        message = MetricsData.FromString(with_valid_text(MetricsData.DESCRIPTOR, data))
+    except DecodeError:
+        return None
+    return None if has_wrong_type(MetricsData.DESCRIPTOR, data) else message
+
+
+def test_the_server_refuses_malformed_requests_and_ignores_the_encoding(seeds):
     settings = Otlp(promote_all_resource_attributes=True, promote_scope_metadata=True)
     warm = translator.Translator(settings)
     warm._walk = Walk(warm._rules, capacity=30_000)  # it is emptied within requests
     for seed in seeds:
-        for data, message in requests(seed):
+        for data, _ in requests(seed):
+            message = accepted_form(data)
             if message is None:
-                with pytest.raises(DecodeError):
+                with pytest.raises((DecodeError, ValueError), match=r"Error parsing|wrong wireType"):
                     handler._read(data, handler.PROTOBUF, warm)
                 with contextlib.suppress(DecodeError):  # unchecked, too, the walk fails in no other way
                     warm.columns(data)

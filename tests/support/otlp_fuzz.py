@@ -5,6 +5,7 @@ import struct
 from random import Random
 
 from google.protobuf.descriptor import FieldDescriptor as Field
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 KEYS = ["a", "b", "http.url", "http.method", "service.name", "m", "list", "é", "a.rather.long.attribute.key", ""]
@@ -21,6 +22,11 @@ TEXTS = [
 ]
 INTEGERS = [0, 1, 2, 3, 9, 17, 200, 500, -1, 1 << 31, (1 << 63) - 1, -(1 << 63)]
 COUNTS = {"attributes": 5, "values": 3, "spans": 3, "log_records": 3, "metrics": 3, "data_points": 2, "events": 2}
+WIRE_TYPES = {
+    **dict.fromkeys([Field.TYPE_FIXED64, Field.TYPE_SFIXED64, Field.TYPE_DOUBLE], 1),
+    **dict.fromkeys([Field.TYPE_MESSAGE, Field.TYPE_STRING, Field.TYPE_BYTES], 2),
+    Field.TYPE_FIXED32: 5,
+}
 
 
 def varint(number: int, padding: int = 0) -> bytes:
@@ -88,6 +94,20 @@ def damaged(rng: Random, data: bytes) -> bytes:
             [b"", b"\xff" * 11, b"\x7f", *[rng.randbytes(1)] * 5]
         )
     return bytes(edited)
+
+
+def has_wrong_type(descriptor, data: bytes) -> bool:
+    """Whether a known field has a wrong wire type. The Collector refuses that, and protobuf's decoder skips it."""
+    for found in UnknownFieldSet(Empty.FromString(data)):
+        field = descriptor.fields_by_number.get(found.field_number)
+        if field is None:
+            continue
+        is_packed = field.is_repeated and found.wire_type == 2
+        if found.wire_type != WIRE_TYPES.get(field.type, 0) and not is_packed:
+            return True
+        if field.message_type is not None and has_wrong_type(field.message_type, found.data):
+            return True
+    return False
 
 
 def canonical(message) -> tuple:
