@@ -305,7 +305,8 @@ def test_up_resolves_the_duplicate_that_the_last_release_has_made(project, last_
 def test_what_the_last_release_has_made_is_kept_and_suits_docker_compose(project, last_release):
     (project.folder / "Dockerfile").write_text("FROM busybox\nRUN echo $RANDOM$RANDOM >/built\n")
     project.define(db=DATABASE | {"build": ".", "image": f"{project.name}/api:2"})
-    project("sextant", "up -d", f"PYTHONPATH={last_release / 'src'}")
+    # That release would take an installed crun, which refuses hybrid cgroups.
+    project("sextant", "up -d", f"PYTHONPATH={last_release / 'src'}", "BUILDAH_RUNTIME=runc")
     project.write("sextant")
     before = project.containers()["db-1"]["Id"]
     project.engine.restart_node()
