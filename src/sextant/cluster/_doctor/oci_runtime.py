@@ -22,6 +22,8 @@ _NAME = "OCI runtime"
 
 def check_oci_runtime(layout: Layout) -> list[Finding]:
     """Name the runtime that a node would choose now, and say why that is not crun. Without runc there is none."""
+    if not Path("/proc/self").exists():  # the checks of containers report that
+        return []
     config = runtime_config(layout)
     if not find_program(config.runc) or (is_root() and missing_privileges()):
         return []
