@@ -19,7 +19,6 @@ from sextant.foundation._reporting import CommandError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.programs import search_path
 from sextant.runtime._keep_id import trees
-from sextant.runtime._keep_id.ids import ROOT
 
 _LAST_RELEASE_WITHOUT = (0, 4, 0)
 _IN_USE = (
@@ -63,7 +62,7 @@ def _layers(layout: Layout) -> list[Path]:
 
 def _restore_as_root(layout: Layout, *, node_runs: bool, force: bool) -> None:
     volumes, layers = _volumes(layout), _layers(layout)
-    if node_runs and any(trees.kept_user(layer) != ROOT for layer in layers):
+    if node_runs and any(map(trees.may_be_exchanged, layers)):
         for volume in volumes if force else ():
             if (record := trees.read_record(volume)) and not record.pending:
                 trees.write_record(volume, trees.Record(record.user, is_mixed=True))
@@ -72,6 +71,8 @@ def _restore_as_root(layout: Layout, *, node_runs: bool, force: bool) -> None:
         trees.undo(volume, volume)
     for layer in layers:
         trees.undo(layer / "fs" if (layer / "work").exists() else layer / "rootfs", layer)
+    if unrestored := [str(holder) for holder in (*volumes, *layers) if trees.may_be_exchanged(holder)]:
+        raise CommandError(f"the record of owners cannot be read, so they were not restored in {', '.join(unrestored)}")
 
 
 def main(root: str, *flags: str) -> int:
