@@ -25,13 +25,16 @@ NEEDS_LINUX = {
     "commands of a cluster with real nodes": """
         cli_backup_checks cli_backup_contents cli_cluster cli_image_prune cli_joining cli_keeping cli_neighbours
         cli_occupancy cli_real_containers cli_registered cli_restarting cli_rootless cli_starting cli_waiting
-        cli_backup_losses cli_escaping::test_status_ cli_command::every_option_says
+        cli_backup_losses cli_up_without cli_escaping::test_status_ cli_command::every_option_says
     """,
     "`dev` and `compose`": """
         cli_compose_command cli_compose_inputs cli_compose_volume_removal cli_dev_review cli_docker_link
         cli_why_not_up diagnosis_of_compose_projects cli_escaping::test_dev_
         diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes diagnosis_of_past_errors
         cli_compose_on_engine cli_docker_clients diagnosis_of_flows
+        cli_compose_conventions cli_compose_engine_failures cli_compose_leftovers
+        controllers_facades controllers_volume_moves
+        diagnosis_of_any_objects diagnosis_of_second_parties diagnosis_timeline
     """,
     "tables that `dev` and the collector share with portable code": """
         secrets log_lines diagnosis_of_traces
