@@ -26,11 +26,12 @@ class _CountingTaskGroup(asyncio.TaskGroup):
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         was_requested_in_body = self._parent_cancel_requested  # asyncio takes that request back itself
+        parent = self._parent_task  # later releases of Python 3.12 clear the attribute on exit
         try:
             await super().__aexit__(kind, error, traceback)
         finally:
             if self._parent_cancel_requested and not was_requested_in_body:
-                self._parent_task.uncancel()
+                parent.uncancel()
 
 
 class _CountingTimeout(asyncio.Timeout):  # type: ignore[misc]  # final only for type checkers
