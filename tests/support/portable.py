@@ -25,7 +25,13 @@ NEEDS_LINUX = {
     "commands of a cluster with real nodes": """
         cli_backup_checks cli_backup_contents cli_cluster cli_image_prune cli_joining cli_keeping cli_neighbours
         cli_occupancy cli_real_containers cli_registered cli_restarting cli_rootless cli_starting cli_waiting
-        cli_backup_losses cli_up_without cli_escaping::test_status_ cli_command::every_option_says
+        cli_backup_losses cli_up_without cli_escaping::test_status_
+    """,
+    "the test loads every command, those for Linux too": """
+        cli_conventions cli_command::every_option_says
+    """,
+    "the fork server": """
+        cli_fork_server_choices
     """,
     "`dev` and `compose`": """
         cli_compose_command cli_compose_inputs cli_compose_volume_removal cli_dev_review cli_docker_link
