@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import tarfile
+from pathlib import Path
 
 import pytest
 
@@ -71,10 +72,8 @@ def write_backend(top, extra=""):
     (top / "shop/dep/backend.py").write_text(BACKEND.format(top=str(top), markers=MARKERS, extra=extra))
 
 
-def install(top, prefix=(), *flags):
-    return subprocess.run(
-        [*prefix, sys.executable, "-c", INSTALL, top, *flags], capture_output=True, text=True, check=False
-    )
+def install(top, prefix=(), *flags, python=sys.executable):
+    return subprocess.run([*prefix, python, "-c", INSTALL, top, *flags], capture_output=True, text=True, check=False)
 
 
 def written(top):
@@ -87,6 +86,20 @@ def test_build_code_sees_only_the_project_and_what_is_allowed(top, prefix):
     assert (done.returncode, done.stdout) == (0, ""), done.stderr
     assert json.loads((top / "site/seen.json").read_text()) == ["allowed/marker", "shop/marker"]
     assert written(top) == []
+
+
+def test_an_environment_may_reach_its_python_through_a_link_in_the_hidden_home(top):
+    """`uv python install` puts such a link into ~/.local/bin."""
+    link, environment = top / "home/.local/bin/python3", top / "environment"
+    link.parent.mkdir(parents=True)
+    link.symlink_to(Path(sys.executable).resolve())
+    (environment / "bin").mkdir(parents=True)
+    (environment / "bin/python").symlink_to(link)
+    (environment / "lib").symlink_to(Path(sys.prefix, "lib"))
+    (environment / "pyvenv.cfg").write_text(f"home = {link.parent}\n")
+    done = install(top, python=environment / "bin/python")
+    assert (done.returncode, done.stdout) == (0, ""), done.stderr
+    assert json.loads((top / "site/seen.json").read_text()) == ["allowed/marker", "shop/marker"]
 
 
 def test_a_link_that_build_code_leaves_in_its_output_is_not_followed(top):

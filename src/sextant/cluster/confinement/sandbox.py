@@ -12,6 +12,7 @@ import os
 import signal
 import stat
 import struct
+import sys
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -109,6 +110,7 @@ def enter_namespace(grants: Iterable[Grant], scratch: Path, writable: Collection
             )
             stack.callback(unmount, scratch)
             _furnish(scratch, (working_directory, *writable))
+            _copy_links(Path(sys.executable), scratch)
             os.chdir(scratch)
             _call("pivot_root", b".", b".")
         except OSError as error:
@@ -199,6 +201,19 @@ def _furnish(root: Path, directories: Iterable[Path]) -> None:
         (root / "dev" / name).symlink_to(f"/proc/self/fd{suffix}")
     # Read-only, since most of /proc/sys asks only for user id 0.
     mount("proc", str(root / "proc"), "proc", MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC, "hidepid=ptraceable")
+
+
+def _copy_links(program: Path, root: Path) -> None:
+    """Recreate below ``root`` each link on the way to a program, so that it starts even if a link's folder is hidden.
+
+    A virtual environment can lead to its Python through ``~/.local/bin``, for example. A bind mount of the link would
+    not do, since Python looks for its library beside its real path.
+    """
+    link = program
+    while link.is_symlink() and not (copy := root / link.relative_to("/")).is_symlink():
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.symlink_to(program.resolve())
+        link = Path(os.path.normpath(link.parent / link.readlink()))
 
 
 def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Grant, int]:
