@@ -1,4 +1,4 @@
-PY ?= python3
+PY ?= $(shell command -v python$$(cat .python-version) || echo python3)
 VENV ?= .venv
 BIN := $(VENV)/bin
 NAME ?=
@@ -13,7 +13,7 @@ VERSION ?=
 KUBE_APISERVER ?=
 PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 PYTEST_ARGUMENTS = -m pytest -q $(PARALLEL)
-INSTALL_INPUTS = pyproject.toml requirements.lock package-lock.json
+INSTALL_INPUTS = .python-version pyproject.toml requirements.lock package-lock.json
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # named after the optimization level, so that a quick build for tests is never benchmarked
 NATIVE = build/native/.stamp$(SEXTANT_NATIVE_OPTIMIZATION)

@@ -4,7 +4,7 @@ description: Put the `sextant` command on PATH, for `sextant test` and `sextant 
 inputs:
   python-version:
     description: The Python that Sextant runs on. The job's own Python stays as it is.
-    default: "3.13"
+    default: "3.14"
   compile:
     description: Whether to wait a few minutes for the compiled form, `true` or `false`. Only for Linux.
     default: "false"
@@ -35,7 +35,7 @@ runs:
     - if: steps.runner.outputs.uv == '' # the job's own uv stays first on PATH
       uses: astral-sh/setup-uv@v7
       with:
-        version: 0.13.15
+        version: 0.14.1
         enable-cache: false
         ignore-empty-workdir: true
     - shell: bash

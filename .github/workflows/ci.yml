@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - uses: azure/setup-kubectl@v4
         with:
           version: v1.34.3
@@ -80,14 +80,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: make dist
       - name: Use the compiled wheel
         run: |
-          python -m pip install dist/*-cp313-manylinux*.whl
+          python -m pip install dist/*-cp314-manylinux*.whl
           sextant test --nodes 2 -- sextant plan --drain node-1
       - uses: actions/upload-artifact@v4
         with:

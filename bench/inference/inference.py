@@ -100,7 +100,7 @@ async def serving(root: Path, model: Path, batching: str, sources: Sequence[JSON
 async def _is_ready(server: Server) -> bool:
     try:
         status = (await server.http.request("GET", "/v2/health/ready")).status
-    except (OSError, TransportError):
+    except OSError, TransportError:
         return False
     assert status == 200, "the model did not load"
     return True

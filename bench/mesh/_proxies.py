@@ -152,7 +152,7 @@ class Proxy(asyncio.Protocol):
                 return await self._attempt(port)
             except ConnectionRefusedError:  # the server has ended
                 raise
-            except (ConnectionError, ssl.SSLEOFError):  # the server's handshake timeout, while it is busy
+            except ConnectionError, ssl.SSLEOFError:  # the server's handshake timeout, while it is busy
                 self.retries += 1
 
     async def _attempt(self, port: int) -> None:

@@ -197,7 +197,10 @@ def fleet_queries() -> Iterable[Result]:
     both, sizes = asyncio.run(_measure_queries())
     ours, peer = both
     differences = {
-        name: found for name in ours for found in map(difference, ours[name].responses, peer[name].responses) if found
+        name: found
+        for name in ours
+        for found in map(difference, ours[name].responses, peer[name].responses, strict=False)
+        if found
     }
     assert not differences, differences
     for kind, what in _KINDS.items():
@@ -273,7 +276,7 @@ def fleet_rules(rounds: int = 6) -> Iterable[Result]:
         ours, peer = (
             asyncio.run(evaluate_rules(command, root / "rules", groups, rounds)) for command in (OURS, PROMETHEUS)
         )
-    assert not any(found := list(map(difference, ours[1], peer[1]))), found
+    assert not any(found := list(map(difference, ours[1], peer[1], strict=False))), found
     series = sum(int(one["value"][1]) for one in orjson.loads(peer[1][0])["data"]["result"])
     compared = len(orjson.loads(peer[1][1])["data"]["result"])
     first, usual, sizes = zip(ours[0], peer[0], strict=True)

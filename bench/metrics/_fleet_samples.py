@@ -120,7 +120,7 @@ def _scraped(number: int, target: Mapping[str, str], metrics: Sequence[Metric]) 
         failed = values[random.integers(len(times)) :][: random.integers(1, 8)]
         failed[:, 0], failed[:, 1:] = 0, ABSENT
     pairs: dict[tuple[str, str], tuple[str, str]] = {}
-    return History([tuple(map(pairs.setdefault, labels, labels)) for labels in series], times, values)
+    return History([tuple(map(pairs.setdefault, labels, labels, strict=False)) for labels in series], times, values)
 
 
 def _application(job: str, number: int) -> History:

@@ -258,7 +258,7 @@ class Targets:
             for n in range(series)
         ]
         values = np.random.default_rng(1).poisson(500, (17, series)).cumsum(axis=0) * (np.arange(series) % 5 < 3)
-        self._bodies = ["".join(map("{}{}\n".format, heads, row)).encode() for row in values.tolist()]
+        self._bodies = ["".join(map("{}{}\n".format, heads, row, strict=False)).encode() for row in values.tolist()]
 
     async def __call__(self, _request: Request) -> Response:
         self.scrapes += 1

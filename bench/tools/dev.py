@@ -47,7 +47,7 @@ def answer(port: int) -> str:
     try:
         connection.request("GET", "/")
         return connection.getresponse().read().decode()
-    except (OSError, http.client.HTTPException):  # the process is being restarted
+    except OSError, http.client.HTTPException:  # the process is being restarted
         return ""
     finally:
         connection.close()

@@ -71,7 +71,7 @@ def table(results: list[Result]) -> Iterator[str]:
         pods = f"{result.started_pods}/{result.pods}"
         rows.append((result.chart, result.status, pods, mounts, services, placeholders))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    yield from ("   ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    yield from ("   ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows)
     for result in results:
         if result.problems or result.placeholders:
             yield from ("", f"{result.chart}:")

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 
 tested=${1:?usage: test_other_pythons.sh PYTHON [PYTEST_FLAG...]}
 shift
-versions=${SEXTANT_PYTHONS:-3.11 3.12 3.13 3.14}
+versions=${SEXTANT_PYTHONS:-3.14 3.15}
 downloads=${XDG_CACHE_HOME:-$HOME/.cache}/sextant/pythons
 
 version_of() { "$1" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null; }

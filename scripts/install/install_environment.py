@@ -154,10 +154,21 @@ def make_source_path_ascii(folder: Path) -> None:
             file.write_text(f"{os.path.relpath(ROOT / 'src', file.parent.resolve())}\n")
 
 
+def unlink_another_python(folder: Path) -> None:
+    """Remove the links to an environment's Python if that has another version, since ``venv`` would keep them.
+
+    Its libraries stay, for a cluster that still runs on them.
+    """
+    if not (folder / "bin" / f"python3.{sys.version_info.minor}").exists():
+        for program in (*folder.glob("bin/python*"), *folder.glob("bin/pip*")):
+            program.unlink()
+
+
 def main(folder: Path, extra: str) -> None:
     os.chdir(ROOT)
     os.environ["SEXTANT_NATIVE"] = "0"
     say(f"installing Sextant with the extra {extra} into {os.path.relpath(folder)}")
+    unlink_another_python(folder)
     venv.create(folder, symlinks=True)
     requirements = ["-e", f".[{extra}]"]
     if not (folder / "bin" / "pip").exists():
@@ -169,8 +180,8 @@ def main(folder: Path, extra: str) -> None:
 
 
 if __name__ == "__main__":
-    if sys.version_info < (3, 11):  # noqa: UP036 - the machine's python3 may be any
-        sys.exit(f"Sextant needs Python 3.11 or later, and {sys.executable} is older: try make PY=python3.13")
+    if sys.version_info < (3, 14):
+        sys.exit(f"Sextant needs Python 3.14 or later, and {sys.executable} is older: name one, as in make PY=PATH")
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     main(Path(sys.argv[1]).absolute(), sys.argv[2])

@@ -21,10 +21,10 @@ debian_programs=(
 debian_benchmark_packages=(victoria-metrics:victoria-metrics ceph-grafana-dashboards)
 debian_keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 # Their dependencies are in requirements.lock.
-python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==1.86.0 pandas==3.1.2 pyarrow==27.0.0)
-python_programs=(uv==0.13.15)
+python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.1 grpcio-reflection==1.86.1 pandas==3.1.2 pyarrow==27.0.0)
+python_programs=(uv==0.14.1)
 # For `make kubernetes`, which builds protocol descriptors.
-protoc_packages=(grpcio-tools==1.86.1 googleapis-common-protos==1.76.0)
+protoc_packages=(grpcio-tools==1.86.1 googleapis-common-protos==1.76.1)
 # The cloud providers' service discoveries are left out: their SDKs take long to build.
 prometheus_tags=netgo,remove_all_sd,enable_kubernetes_sd,enable_dns_sd,enable_consul_sd
 collector_tags=remove_all_sd
@@ -305,7 +305,7 @@ install_named() {
     seaweedfs) install_group seaweedfs micromamba from_conda_forge seaweedfs=4.18 weed ;;
     traefik) install_group traefik micromamba from_conda_forge traefik=3.7.1 traefik ;;
     telemetrygen) install_group telemetrygen go from_go -gcflags "$go_flags" "$contrib/cmd/telemetrygen@v0.161.0" ;;
-    tritonclient) install_group tritonclient python3 environment_from_pypi 'tritonclient[grpc,http]==2.73.0' ;;
+    tritonclient) install_group tritonclient python3 environment_from_pypi 'tritonclient[grpc,http]==2.76.0' ;;
     kubernetes-assets-*)
       install_group "$1" python3 from_pypi {kubernetes-validate,lightkube-models}"==${1##*-}.*" "${protoc_packages[@]}"
       ;;

@@ -8,9 +8,9 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 python=${1:?usage: build_dist.sh PYTHON}
-versions=${SEXTANT_PYTHONS:-3.11 3.12 3.13 3.14}
+versions=${SEXTANT_PYTHONS:-3.14}
 glibc=2.28  # cramjam's wheels need it too
-gcc=14
+gcc=16
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/sextant
 toolchain=$cache/toolchains/gcc-$gcc-glibc-$glibc
 compiler=$(uname -m)-conda-linux-gnu-gcc

@@ -84,7 +84,7 @@ def _global_files(settings: Settings) -> list[Path]:
 def _read_npmrc(file: Path) -> dict[str, str]:
     try:
         text = Path(os.path.expanduser(file)).read_text(encoding="utf-8-sig")  # noqa: PTH111 - there may be no home
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     except (OSError, UnicodeError) as error:
         raise FetchError(f"{file} cannot be read: {error}") from error
@@ -202,7 +202,7 @@ def _get(url: str, settings: Settings) -> bytes:
         try:
             with _open(url, settings) as response:
                 body = response.read(_MAX_BYTES + 1)
-        except (ValueError, InvalidURL):  # its text may quote a password
+        except ValueError, InvalidURL:  # its text may quote a password
             raise FetchError("npm's settings have a malformed registry, proxy or login") from None
         except (OSError, HTTPException) as error:
             raise _TransientError(f"{shown} cannot be fetched: {error}") from error
@@ -336,7 +336,7 @@ def fetch() -> None:
         if not (npm := shutil.which("npm")):
             raise
         contents = _install_all(npm, locked)
-    assets = {"LICENSES.txt": "\n".join(map(_notice, locked, contents)).encode()}
+    assets = {"LICENSES.txt": "\n".join(map(_notice, locked, contents, strict=False)).encode()}
     for package, files in zip(locked, contents, strict=True):
         assets |= _assets(package, files)
     shutil.rmtree(TARGET, ignore_errors=True)

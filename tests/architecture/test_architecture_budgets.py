@@ -1,7 +1,6 @@
 """The tree stays readable: size budgets, no imports hidden inside functions, cheap imports."""
 
 import ast
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -118,20 +117,3 @@ def test_the_supervisor_and_the_node_load_no_control_plane() -> None:
     )
     # with uvloop loaded, nothing would be forked
     assert modules_loaded_by(statement) & {"sextant.apiserver.server", "sextant.store.mvcc", "numpy", "uvloop"} == set()
-
-
-def test_a_possessive_group_ends_with_an_alternative_that_fails() -> None:
-    """Before Python 3.11.5, as in Debian 12, such a group keeps the text that its last, failed repetition consumed.
-
-    A final alternative ``(?!)`` resets the position. The usual pattern for a quoted string needs none.
-    """
-    possessive_group = re.compile(r"(?<![\\(])\)(?:[*+?]|\{[\d,]+\})\+")
-    safe_ends = ("|(?!)", r'(?:[^"\\]|\\.')
-    unsafe = [
-        f"{path.relative_to(ROOT)}: {line.strip()}"
-        for path in SOURCES
-        for line in path.read_text().splitlines()
-        for match in possessive_group.finditer(line)
-        if not line[: match.start()].endswith(safe_ends)
-    ]
-    assert unsafe == []

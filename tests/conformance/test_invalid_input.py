@@ -209,7 +209,7 @@ def read_all(stream: socket.socket) -> bytes:
     try:
         while piece := stream.recv(65536):
             found += piece
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         pass
     return found
 

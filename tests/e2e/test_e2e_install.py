@@ -202,7 +202,7 @@ def test_uv_takes_a_git_url_on_conda_forges_newest_python_to_a_first_answer(
     assert errors_in_logs(data) == []
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 13), reason="the lowest versions have no wheels for this Python")
+@pytest.mark.skipif(sys.version_info >= (3, 15), reason="the lowest versions have no wheels for this Python")
 @pytest.mark.long
 def test_a_wheel_with_the_lowest_dependencies(environment: Installed, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path]

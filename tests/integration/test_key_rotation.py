@@ -117,7 +117,7 @@ async def is_accepted(config):
     async with connected(config) as client:
         try:
             await client.request("GET", "/api")
-        except (StatusError, TransportError):
+        except StatusError, TransportError:
             return False
     return True
 

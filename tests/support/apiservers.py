@@ -27,7 +27,7 @@ async def eventually(check, *arguments):
     while asyncio.get_running_loop().time() < end:
         try:
             return await check(*arguments)
-        except (AssertionError, StatusError):
+        except AssertionError, StatusError:
             await CLOCK.sleep(0.05)
     return await check(*arguments)
 

@@ -73,7 +73,7 @@ def state_of(pid: int) -> str:
 def _parent(pid: int) -> int:
     try:
         return int(_stat(pid)[1])
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0
 
 

@@ -141,7 +141,7 @@ class Step:
         try:
             commits = set(self._commits.read_text().split())
             changed = {package_of(path) for commit in commits for path in changed_since(commit)}
-        except (FileNotFoundError, subprocess.CalledProcessError):
+        except FileNotFoundError, subprocess.CalledProcessError:
             return "unknown, since the tested commit is not found"
         return " ".join(sorted(changed)) or "nothing"
 

@@ -31,7 +31,7 @@ class Mutation(NamedTuple):
                 del holder[last]
             else:
                 holder[last] = self.value
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             pass  # the server dropped that part when it stored the object
         return obj
 

@@ -140,7 +140,7 @@ class Windows:
         for entry in Path(f"/proc/{self.pid}/root{self.root}/proc").glob("[0-9]*"):
             try:
                 found[int(entry.name)] = (entry / "cmdline").read_text().replace("\0", " ").strip()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
         return {pid: line for pid, line in found.items() if line}
 

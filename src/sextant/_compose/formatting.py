@@ -59,7 +59,7 @@ def _execute(text: str, rows: Iterable[Mapping[str, object]]) -> list[str]:
 
 def table(rows: Sequence[Sequence[str]], min_width: int = 10, padding: int = 3) -> list[str]:
     widths = [max(min_width, max(map(len, column)) + padding) for column in zip_longest(*rows, fillvalue="")]
-    return ["".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    return ["".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
 
 
 def to_json(value: object) -> str:

@@ -53,7 +53,6 @@ from sextant.client.discovery import Discovery
 from sextant.client.resources import CONFIGMAPS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -124,7 +123,7 @@ async def collect(
     reader = _Reader(client, namespace, node_seconds)
     await reader.read_objects()
     snapshot = reader.snapshot()
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         if prometheus:
             tasks.create_task(reader.fill("alerts", "alerts", partial(read_alerts, prometheus, client.clock)))
             tasks.create_task(reader.fill("oom_kills", "metrics", partial(read_oom_kills, prometheus, client.clock)))

@@ -112,7 +112,7 @@ class _RunLog:
         """Read a part that only helps to choose among the lines; nothing if that fails."""
         try:
             return await replace(self, seconds=min(self.seconds, SHORT_SECONDS)).read(options, limit)
-        except (TimeoutError, StatusError, TransportError):
+        except TimeoutError, StatusError, TransportError:
             return b""
 
 

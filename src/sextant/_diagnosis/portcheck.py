@@ -129,6 +129,6 @@ async def _try_https(client: RestClient, pod: JSONObject, port: int) -> Literal[
             return "refused"
         is_the_pods = error.code in _REFUSALS_OF_OPTIONS and meta.name(pod) not in str(error)
         return "answered" if is_the_pods else "unknown"
-    except (TransportError, TimeoutError):  # a server that does not speak TLS may never answer
+    except TransportError, TimeoutError:  # a server that does not speak TLS may never answer
         return "unknown"
     return "answered"

@@ -337,7 +337,7 @@ class Snapshot:
         """Return the seconds since an RFC 3339 ``timestamp``, or 0 if it is absent or malformed."""
         try:
             return self.now - meta.parse_rfc3339(timestamp) if timestamp else 0.0
-        except (TypeError, ValueError):  # a custom resource may have any JSON there
+        except TypeError, ValueError:  # a custom resource may have any JSON there
             return 0.0
 
     def time_of(self, timestamp: str | None) -> float:

@@ -66,5 +66,5 @@ def parse_time(text: str, now: int) -> int:
             return now - int(parse_seconds(text) * SECOND)
         moment = datetime.fromisoformat(_DATE_BEFORE_ZONE.sub(r"\g<0>T00", text))
         return int(moment.timestamp() * SECOND)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidParameterError(f'failed to parse value as time or duration: "{text}"') from None

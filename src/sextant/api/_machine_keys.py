@@ -33,6 +33,6 @@ def is_from_machine_of(node: JSONObject, request: JSONObject) -> bool:
         key = Ed25519PublicKey.from_public_bytes(base64.b64decode(meta.annotations(node)[_PUBLIC_KEY]))
         signature = base64.b64decode(meta.annotations(request)[_SIGNATURE])
         key.verify(signature, base64.b64decode(request["spec"]["request"]))
-    except (KeyError, ValueError, InvalidSignature):
+    except KeyError, ValueError, InvalidSignature:
         return False
     return True

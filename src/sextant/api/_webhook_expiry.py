@@ -11,5 +11,5 @@ def has_expired(configuration: JSONObject, now: float) -> bool:
     """Whether the annotation names a time before ``now``. Without a valid one, a configuration never expires."""
     try:
         return meta.parse_rfc3339(meta.annotations(configuration)[EXPIRES_AT]) < now
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return False

@@ -185,7 +185,7 @@ class DockerInventoryHandler:
             return msgspec.json.decode(response.body, type=report)
         except TimeoutError:
             return "it has not answered in time"
-        except (StatusError, TransportError):
+        except StatusError, TransportError:
             return "its kubelet does not answer"
         except msgspec.DecodeError as error:
             return f"its answer cannot be decoded: {error}"

@@ -5,6 +5,7 @@ changed, and the default storage class is created only once. A restart costs one
 so they share one group commit.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,7 +18,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.contract import ResourceStore
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.pki.credentials import FrontProxy
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 
@@ -73,7 +73,7 @@ class Bootstrap:
     async def run(self) -> None:
         await self._ensure("", "namespaces", policy.namespaces())
         rbac, system_roles = RBAC_GROUP, self._config.system_roles
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for work in (
                 self._ensure(rbac, "clusterroles", policy.cluster_roles(system_roles), _repair_rules),
                 self._ensure(rbac, "clusterrolebindings", policy.cluster_role_bindings(system_roles), _repair_subjects),
@@ -126,7 +126,7 @@ class Bootstrap:
             return
         host, port = self._config.advertise
         endpoint_slice = api_endpoint_slice(SERVICE_NAME, [host], port)
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self._ensure("", "endpoints", [api_endpoints({port: [host]})], _repair_subsets))
             group.create_task(self._ensure("discovery.k8s.io", "endpointslices", [endpoint_slice], _repair_slice))
 
@@ -171,7 +171,7 @@ class Bootstrap:
         present = {
             meta.key_of(item): item for namespace in _namespaces(wanted) for item in await _all(store, namespace)
         }
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for obj in wanted:
                 live = present.get(meta.key_of(obj))
                 if live is None:

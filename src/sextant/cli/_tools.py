@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from sextant.foundation import exit_codes
-from sextant.foundation.deferred_methods import defer_dataclass_methods
 
 OWN_NAMES: Final = frozenset({"sextant", "sextant.exe", "__main__.py"})
 _TOOLS: Final = frozenset({"promtool"})
@@ -29,7 +28,6 @@ def run_tool_if_named() -> None:
 
 
 def _run(name: str, arguments: list[str]) -> NoReturn:
-    defer_dataclass_methods()
     codes: list[int] = []
     atexit.register(shorten_exit, codes)  # first, so that it runs last
     try:

@@ -17,7 +17,6 @@ from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
-from sextant.foundation.deferred_methods import defer_dataclass_methods
 
 _RESOURCES = "Resources (as in kubectl)"
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
@@ -234,7 +233,6 @@ def main(arguments: list[str] | None = None) -> None:
     quick_exit: list[int] = []
     is_docker = arguments is None and Path(sys.argv[0]).name == "docker" and sys.argv[1:2] != ["compose"]
     if arguments is None:
-        defer_dataclass_methods()
         arguments = _command_line(Path(sys.argv[0]).name, sys.argv[1:])
         atexit.register(shorten_exit, quick_exit)  # first, so that it runs last
     try:
@@ -251,7 +249,7 @@ def main(arguments: list[str] | None = None) -> None:
     except click.ClickException as error:
         show(f"error: {error.format_message()}", err=True)
         sys.exit(error.exit_code)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         sys.exit(exit_codes.INTERRUPTED)
     except BrokenPipeError:
         sys.stderr.close()

@@ -1,7 +1,7 @@
 """The type variables and base classes through which the client carries the type of a resource's objects.
 
-Each variable defaults to a plain dict, so a bare ``ResourceType`` or ``Lister`` is one of plain dicts. Python 3.11 has
-no such defaults, and only type checkers need them: they know ``typing_extensions`` without its being installed.
+Each variable defaults to a plain dict, so a bare ``ResourceType`` or ``Lister`` is one of plain dicts. Only type
+checkers need the defaults and the type arguments, so at run time the classes ignore them.
 """
 
 from typing import TYPE_CHECKING
@@ -19,9 +19,7 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from typing import Any, Generic, Protocol, TypedDict
-
-    from typing_extensions import TypeVar
+    from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
     from sextant.foundation.jsonio import JSONMapping, JSONObject
 
@@ -68,10 +66,7 @@ else:
     ObjectList = dict
 
     class Generic:
-        """Ignores its type arguments.
-
-        ``typing.Generic`` would demand all of them, and fails to create a frozen dataclass with slots in Python 3.11.
-        """
+        """Ignores its type arguments, all of which ``typing.Generic`` would demand."""
 
         __slots__ = ()
 

@@ -119,7 +119,7 @@ async def run_plugin(config: ExecConfig, cluster: JSONObject, clock: Clock) -> C
 def _parsed(output: bytes) -> object:
     try:
         return msgspec.json.decode(output) if output.lstrip().startswith(b"{") else yamlio.load(output)
-    except (msgspec.DecodeError, yamlio.YAMLError, UnicodeError):
+    except msgspec.DecodeError, yamlio.YAMLError, UnicodeError:
         raise msgspec.ValidationError("neither JSON nor YAML") from None
 
 

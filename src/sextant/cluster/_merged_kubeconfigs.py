@@ -75,7 +75,7 @@ def _precedes(user: JSONObject, current: x509.Certificate, authority: x509.Certi
         return False
     try:
         held.verify_directly_issued_by(authority)
-    except (InvalidSignature, ValueError, TypeError):
+    except InvalidSignature, ValueError, TypeError:
         return False
     return True
 
@@ -83,7 +83,7 @@ def _precedes(user: JSONObject, current: x509.Certificate, authority: x509.Certi
 def _certificate(entry: JSONObject, field: str) -> x509.Certificate | None:
     try:
         return x509.load_pem_x509_certificate(base64.b64decode(entry.get(field) or ""))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

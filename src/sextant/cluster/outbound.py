@@ -12,7 +12,6 @@ import msgspec
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
-from sextant.foundation import _cancellation
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation._secrets import MASK, split_login
 from sextant.foundation.errors import SextantError, one_sentence
@@ -131,7 +130,7 @@ async def _probe(url: str) -> str:
     try:
         proxy = Route.through(url, Origin("", 0, "", "", is_tls=True)).proxy
         assert proxy is not None
-        async with _cancellation.timeout(PROBE_SECONDS):
+        async with asyncio.timeout(PROBE_SECONDS):
             await dial(proxy, ClientTLS().context() if proxy.is_tls else None, None, _HangUp)
     except TimeoutError:
         return f"no answer within {PROBE_SECONDS:.0f} s"

@@ -103,7 +103,7 @@ def _own_configuration(layout: Layout) -> Any:
 def _explorers_without_marks(layout: Layout, first: str) -> list[str]:
     try:
         return sorted(explorers_without_marks(_own_configuration(layout)))
-    except (TypeError, AttributeError):  # a section is a ${reference}, or invalid
+    except TypeError, AttributeError:  # a section is a ${reference}, or invalid
         return [first]
 
 
@@ -114,5 +114,5 @@ def _explorer(layout: Layout) -> str:
         used = (name for pipeline in config["service"]["pipelines"].values() for name in pipeline["exporters"])
         explorers = (name for name in used if name.partition("/")[0] == "explorer")
         return next((name for name in explorers if isinstance(config["exporters"][name], dict)), "")
-    except (OSError, yamlio.YAMLError, UnicodeError, KeyError, TypeError, AttributeError):
+    except OSError, yamlio.YAMLError, UnicodeError, KeyError, TypeError, AttributeError:
         return ""  # the collector itself says what is wrong with the file

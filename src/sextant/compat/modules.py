@@ -267,6 +267,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.dev.watch_rules": "sextant._project.sources.watch_rules",
     "sextant.dev.watching": "sextant._project.sources.watching",
     "sextant.dev.workloads": "sextant._project.manifests.workloads",
+    "sextant.foundation.deferred_methods": "sextant.compat._deferred_methods",
     "sextant.foundation.durations": "sextant.foundation.go.durations",
     "sextant.foundation.flows": "sextant.foundation.conntrack",
     "sextant.imagepolicy": "sextant.addons.imagepolicy",

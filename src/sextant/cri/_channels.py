@@ -47,7 +47,7 @@ class Subprotocol:
         data = message.encode() if isinstance(message, str) else message
         try:
             return bytes([int(data[:1])]) + base64.b64decode(data[1:], validate=True)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             return b""
 
 

@@ -49,7 +49,7 @@ class RuntimeClient:
         request = request or {}
         return await self._checked_stub(method, request, is_stream=False).call(method, request, timeout_seconds)
 
-    def stream(self, method: str, request: JSONMapping | None = None) -> AsyncGenerator[JSONObject, None]:
+    def stream(self, method: str, request: JSONMapping | None = None) -> AsyncGenerator[JSONObject]:
         """Yield the responses of a streaming method, such as ``GetContainerEvents``."""
         request = request or {}
         return self._checked_stub(method, request, is_stream=True).stream(method, request)

@@ -84,14 +84,14 @@ def cri_server(
     return HttpServer(handle or partial(handle_json, backend), [UnixListener(str(socket))], limits, streams=streams)
 
 
-async def _pages(backend: Backend, service: str, name: str, request: JSONObject) -> AsyncGenerator[JSONObject, None]:
+async def _pages(backend: Backend, service: str, name: str, request: JSONObject) -> AsyncGenerator[JSONObject]:
     method, listed, streamed = _PAGED[name]
     items = (await backend.call(service, method, request))[listed]
     for start in range(0, len(items), _PAGE_ITEMS):
         yield {streamed: items[start : start + _PAGE_ITEMS]}
 
 
-async def _events(backend: Backend, _: JSONObject) -> AsyncGenerator[JSONObject, None]:
+async def _events(backend: Backend, _: JSONObject) -> AsyncGenerator[JSONObject]:
     """Stream container events. A slow client is disconnected rather than missing events."""
     waiting: asyncio.Queue[JSONObject] = asyncio.Queue(_MAX_WAITING_EVENTS)
     unsubscribe = backend.subscribe(lambda event: None if waiting.full() else waiting.put_nowait(event))

@@ -105,7 +105,7 @@ def _member(body: bytes, headers: Headers, name: str) -> JSONObject:
             document = decode_envelope(body)
         else:
             document = yamlio.load(body) if "yaml" in media_type else orjson.loads(body)
-    except (ValueError, ProtobufError, yamlio.YAMLError):
+    except ValueError, ProtobufError, yamlio.YAMLError:
         return {}  # the API server answers a malformed body
     member = document.get(name) if isinstance(document, dict) else None
     return member if isinstance(member, dict) else {}

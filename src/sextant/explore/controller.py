@@ -13,7 +13,6 @@ from sextant.explore.faults import ExploreError, Fault
 from sextant.explore.mirror import Mirror
 from sextant.explore.proxy import FaultProxy
 from sextant.explore.records import Record
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._children.processes import Child, started
 from sextant.foundation.clock import SystemClock
 from sextant.simulation.cluster import ADMIN, MASTERS, Cluster
@@ -49,7 +48,7 @@ class Controller:
         exits = 0
         while exits < _MAX_EXITS:
             self._was_killed = False
-            async with started(argv, environment, output) as self._child, TaskGroup() as tasks:
+            async with started(argv, environment, output) as self._child, asyncio.TaskGroup() as tasks:
                 starting = tasks.create_task(self._await_start())
                 code = await self._child.wait()
                 starting.cancel()

@@ -13,8 +13,6 @@ from sextant.explore.records import Record
 from sextant.explore.report import outputs
 from sextant.explore.results import Exploration, Result, Verdict
 from sextant.explore.run import RunSpec
-from sextant.foundation import _cancellation
-from sextant.foundation._cancellation import TaskGroup
 
 CLEAN_RUNS = 3
 _PATIENT_QUIET_SECONDS = 0.4
@@ -46,8 +44,8 @@ class Explorer:
             base, patience=options.patience, quiet_seconds=_PATIENT_QUIET_SECONDS, hold_seconds=_LONG_HOLD_SECONDS
         )
         self._exploration = Exploration()
-        self._tasks = TaskGroup()
-        self._deadline = _cancellation.timeout(options.budget)
+        self._tasks = asyncio.TaskGroup()
+        self._deadline = asyncio.timeout(options.budget)
         self._clean: list[Record] = []
         self._control: asyncio.Task[Record] | None = None
         self._quick_slots = asyncio.Semaphore(options.jobs)

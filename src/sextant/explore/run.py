@@ -21,7 +21,6 @@ from sextant.explore.faults import STALE_VIEWS, ExploreError, Fault, Kind
 from sextant.explore.mirror import Mirror
 from sextant.explore.oracle import WRONGLY_DELETED, Reference
 from sextant.explore.records import Record, Step
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._children.processes import Child, started
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.deferred import DeferredModule
@@ -117,7 +116,7 @@ class _Run:
         record, log = self._record, self._session.directory / "controller.log"
         await self._mirror.skip_revisions(self._spec.skipped_revisions)
         try:
-            async with running({"proxy": self._server}), TaskGroup() as group:
+            async with running({"proxy": self._server}), asyncio.TaskGroup() as group:
                 supervising = self._controller.supervise(self._spec.controller, self._environment(_CONTROLLER), log)
                 tasks = [group.create_task(work) for work in (self._mirror.follow(), supervising, self._play())]
                 while not tasks[-1].done() and not record.unsettled:

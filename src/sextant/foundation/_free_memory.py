@@ -48,7 +48,7 @@ def spare_bytes(proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup
         for file, limit in cgroup_limits(proc / "self/cgroup", cgroups):
             if limit < total:
                 spare = min(spare, limit - _unreclaimable(file) - _reserve(limit))
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return spare
     return spare
 
@@ -57,7 +57,7 @@ def resident_bytes(pid: int) -> int:
     """Return a process's resident memory without file-backed pages, or 0 if the system does not show it."""
     try:
         _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
-    except (FileNotFoundError, PermissionError, ProcessLookupError):
+    except FileNotFoundError, PermissionError, ProcessLookupError:
         return 0
     return (int(resident) - int(shared)) * PAGESIZE
 

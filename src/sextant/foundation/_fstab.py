@@ -30,7 +30,7 @@ def _listed_points() -> list[Path]:
     """Return the mount points of lines such as ``UUID=5f0c /mnt/ssd ext4 nofail 0 2``."""
     try:
         lines = FSTAB.read_bytes().splitlines()
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return []
     rows = (line.split() for line in lines if not line.lstrip().startswith(b"#"))
     points = (Path(_unescape(os.fsdecode(row[1]))) for row in rows if row[1:] and row[2:3] != [b"swap"])

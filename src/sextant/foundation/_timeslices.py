@@ -11,8 +11,8 @@ Giving way takes no timer. The head of the queue is always runnable, so a simula
 
 Synchronous code takes part through ``run_in_slices``, which keeps a suspended function on a thread. Either the loop or
 one such thread runs, never both. That needs no locks, and has one rule: **no checkpoint under a thread lock**. Whoever
-wants the lock next would block the loop, which alone can resume the holder. ``cached_property`` has a hidden lock on
-Python 3.11, so checkpoints within one do not suspend. ``tests/architecture`` looks for checkpoints under other locks.
+wants the lock next would block the loop, which alone can resume the holder. ``tests/architecture`` looks for such
+checkpoints. Those within a ``cached_property`` do not suspend, or another job would compute the same value again.
 
 Jobs beyond ``MAX_THREADS`` wait for a thread, in order. They cannot deadlock: a job that has a thread is synchronous,
 so it never waits for another job, only for its next slice.

@@ -101,7 +101,7 @@ def of_cgroup(tree: CgroupTree, path: str) -> Iterator[Sample]:
             words = files[file] = _read(tree, path, file).split()
         try:
             word = words[key if isinstance(key, int) else words.index(key) + 1]
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return None
         return number if word.isdigit() and (number := int(word)) < _NO_LIMIT else 0
 

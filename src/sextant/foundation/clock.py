@@ -14,8 +14,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Protocol
 
-from sextant.foundation import _cancellation
-
 
 class Clock(Protocol):
     """Wall time, monotonic time and waiting, all in seconds."""
@@ -37,13 +35,10 @@ class SystemClock:
     """The clock of the machine."""
 
     now = staticmethod(time.time)  # noqa: TID251 - the one place that reads it
-    if sys.platform == "win32":  # before Python 3.13, time.monotonic advances there in steps of 16 ms
-        monotonic = staticmethod(time.perf_counter)
-    else:
-        monotonic = staticmethod(time.monotonic)  # noqa: TID251 - the one place that reads it
+    monotonic = staticmethod(time.monotonic)  # noqa: TID251 - the one place that reads it
 
     async def sleep(self, seconds: float) -> None:
-        if sys.platform == "win32" and seconds > 0:  # asyncio may run a timer one such step early
+        if sys.platform == "win32" and seconds > 0:  # asyncio may run a timer early there
             deadline = self.monotonic() + seconds
             while (left := deadline - self.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(left)  # noqa: TID251
@@ -131,13 +126,13 @@ async def _call_at(clock: Clock, deadline: float, callback: Callable[[], None]) 
 def timeout(clock: Clock, seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
     """Like ``asyncio.timeout``, but timed by ``clock``: raises ``TimeoutError`` after ``seconds``."""
     if seconds is None or isinstance(clock, SystemClock):
-        return _cancellation.timeout(seconds)
+        return asyncio.timeout(seconds)
     return _timeout_by_timer(clock, seconds)
 
 
 @asynccontextmanager
 async def _timeout_by_timer(clock: Clock, seconds: float) -> AsyncIterator[asyncio.Timeout]:
-    async with _cancellation.timeout(None) as scope:
+    async with asyncio.timeout(None) as scope:
         timer = call_later(clock, seconds, lambda: scope.reschedule(0))
         try:
             yield scope

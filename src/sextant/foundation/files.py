@@ -23,7 +23,7 @@ def can_allocate(directory: Path, size: int) -> bool:
         return False
     try:
         descriptor = os.open(directory, os.O_TMPFILE | os.O_WRONLY, 0o600)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return False
     try:
         os.posix_fallocate(descriptor, 0, size)

@@ -8,7 +8,6 @@ from graphlib import CycleError, TopologicalSorter
 from types import TracebackType
 from typing import Any, Self
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Component, Status
 from sextant.foundation.errors import SextantError, flatten, one_sentence
@@ -166,7 +165,7 @@ async def _stop_all(started: list[tuple[str, Component, _Host]], stop_seconds: f
     for name, component, host in reversed(started):
         host.report(Status.STOPPING)
         try:
-            async with _cancellation.timeout(stop_seconds):
+            async with asyncio.timeout(stop_seconds):
                 await component.stop()
                 await host.tasks.cancel()
         except TimeoutError:

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sextant.foundation import _cancellation
 from sextant.foundation._platform.processes import ProcessGroup, command_line, which
 from sextant.foundation.errors import SextantError
 
@@ -147,7 +146,7 @@ async def run_program(
         env={**os.environ, **env} if env else None,
     ) as process:
         try:
-            async with _cancellation.timeout(timeout_seconds):
+            async with asyncio.timeout(timeout_seconds):
                 out, err = await process.communicate(stdin)
         except TimeoutError:
             raise TimeoutError(f"{' '.join(argv)} took longer than {timeout_seconds:.0f} s") from None

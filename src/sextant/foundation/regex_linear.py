@@ -75,7 +75,7 @@ def translate(pattern: str, *, keeps_numbers: bool = False) -> Translation | Non
         limit = _TEXT_WITH_LITERAL if whole.is_anchored or whole.first.bit_count() == 1 else _SHORT_TEXT
         limit *= whole.is_anchored or whole.fails_early
         return Translation(re.compile(group.text, re.ASCII | re.DOTALL), whole.is_anchored, limit, _can_be_empty(group))
-    except (_UnprovedError, RecursionError, re.error):  # the last: ``re`` refuses some names, and a name used twice
+    except _UnprovedError, RecursionError, re.error:  # the last: ``re`` refuses some names, and a name used twice
         return None
 
 

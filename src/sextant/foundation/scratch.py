@@ -61,7 +61,7 @@ def _memory_file(prefix: str, cleanup: contextlib.ExitStack) -> Path | None:
         cleanup.callback(os.close, descriptor)
         path = Path(f"/proc/self/fd/{descriptor}")
         path.open("r+b").close()
-    except (AttributeError, OSError):  # not in this Python, no /proc, or a sandbox forbids it
+    except AttributeError, OSError:  # not in this Python, no /proc, or a sandbox forbids it
         return None
     return path
 

@@ -66,5 +66,5 @@ class QueryLog:
 def _stamp(seconds: float) -> str:
     try:
         return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return str(seconds)  # beyond the calendar

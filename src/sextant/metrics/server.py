@@ -296,7 +296,7 @@ class MetricsServer:
     def _listen_for_hangups(self) -> None:
         try:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._hang_up)
-        except (RuntimeError, ValueError):
+        except RuntimeError, ValueError:
             return  # signals belong to the main thread: whoever runs this in another one calls ``reload``
 
     def _hang_up(self) -> None:

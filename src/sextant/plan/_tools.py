@@ -10,7 +10,6 @@ from subprocess import PIPE
 from tempfile import TemporaryFile
 from typing import Any, TypeVar
 
-from sextant.foundation import _cancellation
 from sextant.foundation.errors import SextantError
 from sextant.foundation.programs import Outcome, started_program
 from sextant.plan.changes.programs import find_program
@@ -62,7 +61,7 @@ class Tools:
         """Run a program to its end. Raises UnavailableError past a limit, and PlanError if it is not installed."""
         argv = [str(Path.cwd() / find_program(program)), *arguments]
         try:
-            async with self._processes, _cancellation.timeout(DEADLINE_SECONDS):
+            async with self._processes, asyncio.timeout(DEADLINE_SECONDS):
                 return await self._run(argv, stdin, {**self._environment(), **(env or {})})
         except TimeoutError:
             raise UnavailableError(f"{program} did not finish in {DEADLINE_SECONDS} seconds") from None

@@ -67,7 +67,7 @@ class Redactor:
                     for hook in release.get("hooks") or ()
                 ],
             }
-        except (ValueError, OSError, EOFError, zlib.error, LookupError, TypeError, AttributeError):
+        except ValueError, OSError, EOFError, zlib.error, LookupError, TypeError, AttributeError:
             return None
         return base64.b64encode(gzip.compress(orjson.dumps(kept), compresslevel=1, mtime=0)).decode()
 

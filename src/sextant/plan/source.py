@@ -16,7 +16,6 @@ from sextant.client.exec_plugin import ExecPluginError
 from sextant.client.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS, ResourceType
 from sextant.client.response_status import is_expired
 from sextant.client.rest import EVERYTHING, RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._admission_inputs import READ_EVERYWHERE, uncopied_inputs
@@ -276,7 +275,7 @@ async def _each(work: Callable[..., Awaitable[T]], items: Iterable[object]) -> l
             return await work(item)
 
     try:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(run(item)) for item in items]
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None

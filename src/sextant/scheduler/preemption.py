@@ -209,12 +209,12 @@ class PreemptionSearch:
         ]
         uses = [[1 if name == PODS else pod.requests.get(name, 0) for name in needs] for pod in (*lower, *competitors)]
         for number, use in enumerate(uses):
-            spare = list(map(operator.add if number < len(lower) else operator.sub, spare, use))
+            spare = list(map(operator.add if number < len(lower) else operator.sub, spare, use, strict=False))
         if min(spare) < 0:
             return [], [shortage(name) for name, left in zip(needs, spare, strict=True) if left < 0]
         victims = []
         for one, use in zip(lower, uses, strict=False):
-            after = list(map(operator.sub, spare, use))
+            after = list(map(operator.sub, spare, use, strict=False))
             if min(after) < 0:
                 victims.append(one)
             else:

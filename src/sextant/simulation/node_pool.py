@@ -17,7 +17,6 @@ from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.resources import NODES, PERSISTENTVOLUMES, PODS, SERVICES, STORAGECLASSES
 from sextant.client.response_status import is_already_exists
 from sextant.controllers.nodes.ttl import ttl_annotation
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import real_time
 from sextant.foundation.component import Host
@@ -82,7 +81,7 @@ class NodePool:
             info = node_info(name, index, self._directory)
             self._kubelets[name] = self.create_kubelet(client, info, self._informers, self._rules, host)
             self._kubelets[name].runtime.ip_families = self._ip_families
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for name in self._specs:
                 group.create_task(self._connect(name))
         pods, volumes, *_ = map(self._informers.informer, (PODS, PERSISTENTVOLUMES, NODES, SERVICES))
@@ -116,7 +115,7 @@ class NodePool:
 
     async def renew_leases(self) -> None:
         """Renew the Lease of every connected node whose Node exists."""
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for name in self.connected & self._kubelets.keys():
                 if self._informers.informer(NODES).lister.get(name):
                     group.create_task(self._renew_lease(name))

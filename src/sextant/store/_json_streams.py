@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from typing import Final
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.wire.http.dispatch import closable
 from sextant.wire.http.messages import (
     BodyTooLargeError,
@@ -108,7 +107,7 @@ def over_websocket(request: Request, handler: Handler) -> WebSocketResponse:
             while (message := await socket.receive()) is not None:
                 await pieces.put(message.encode() if isinstance(message, str) else message)
 
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(answer()), group.create_task(receive())]
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:

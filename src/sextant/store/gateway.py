@@ -271,7 +271,7 @@ class Gateway:
         except (ProtoError, BodyTooLargeError, StoreError) as exc:
             body.write(_error_line(exc))
             body.close()
-        except (BodyReadError, ConnectionError):
+        except BodyReadError, ConnectionError:
             body.abort()
         except Exception:
             # as for any handler: one request must not end the server
@@ -295,7 +295,7 @@ class Gateway:
         return Response(200, headers, (await metrics(self._api)).encode())
 
 
-async def _many(answered: Message, pieces: AsyncGenerator[Fields, None]) -> Reply:
+async def _many(answered: Message, pieces: AsyncGenerator[Fields]) -> Reply:
     """Return an HTTP response that streams ``pieces``, messages of the protobuf type ``answered``, as JSON lines.
 
     The first message is awaited before the headers are sent, so that an early error gets its own HTTP status.

@@ -78,7 +78,7 @@ class _Replay:
                 if name in _DIRECTORY_CHANGES:
                     await self._change_directory(header, _DIRECTORY_CHANGES[name], fields)
                     return True
-        except (CompactedError, FutureRevisionError):
+        except CompactedError, FutureRevisionError:
             return False
         except RefusedError as refusal:
             if refusal.reason in _CHECKED_BEFORE:

@@ -16,7 +16,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from functools import cached_property, partial
 from typing import Any, Final, TypeVar
 
-from sextant.foundation import _cancellation
 from sextant.foundation._timeslices import CHEAP_ITEMS, LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import one_sentence
@@ -58,7 +57,7 @@ class Orphans:
         job = asyncio.current_task()
         items = payload.item_count
         try:
-            async with _cancellation.timeout(0 if job in self._given_up else None) as limit:
+            async with asyncio.timeout(0 if job in self._given_up else None) as limit:
                 self._deliveries[job] = limit
                 await next_.consume(payload)
         except Exception as error:

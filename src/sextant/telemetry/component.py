@@ -97,7 +97,7 @@ class _Done:
 
     __slots__ = ()
 
-    def __await__(self) -> Generator[Any, Any, None]:
+    def __await__(self) -> Generator[Any, Any]:
         yield from ()
 
 

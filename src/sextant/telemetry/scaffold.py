@@ -19,7 +19,7 @@ name = "$project"
 version = "0.1.0"
 description = "The $kind $name for Sextant's telemetry pipeline."
 readme = "README.md"
-requires-python = ">=3.11"
+requires-python = ">=3.14"
 dependencies = ["sextant-cloud"]
 
 [project.optional-dependencies]

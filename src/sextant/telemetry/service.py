@@ -77,7 +77,7 @@ class TelemetryService:
             raise
         try:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._wanted.set)
-        except (ValueError, RuntimeError):
+        except ValueError, RuntimeError:
             host.logger.debug("not the main thread: SIGHUP is not listened to")
         host.spawn(self._reload_on_demand(host), name="configuration")
         host.spawn(self._raise_crash(), name="components")
@@ -92,7 +92,7 @@ class TelemetryService:
         if self._host is not None:
             try:
                 asyncio.get_running_loop().remove_signal_handler(signal.SIGHUP)
-            except (ValueError, RuntimeError):
+            except ValueError, RuntimeError:
                 self._host.logger.debug("not the main thread: SIGHUP was not listened to")
         try:
             if collector is not None:

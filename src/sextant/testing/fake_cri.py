@@ -1,8 +1,8 @@
 """A fake CRI runtime with scripted exit codes and injected failures and delays, for tests of node agents."""
 
+import asyncio
 from collections.abc import Callable
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock
 from sextant.simulation.fake_cri import CallError, FakeContainer, FakeRuntime, FakeSandbox
 
@@ -16,6 +16,6 @@ async def settle(condition: Callable[[], bool], clock: Clock, seconds: float = 1
         TimeoutError: it does not within ``seconds``.
 
     """
-    async with _cancellation.timeout(seconds):
+    async with asyncio.timeout(seconds):
         while not condition():
             await clock.sleep(0.01)

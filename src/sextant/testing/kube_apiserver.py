@@ -126,5 +126,5 @@ def _process(command: Sequence[str], log: Path) -> Iterator["subprocess.Popen[by
 async def _answers(client: RestClient, path: str) -> bool:
     try:
         return (await client.transport.request("GET", path, timeout_seconds=10)).status == 200
-    except (TransportError, OSError):
+    except TransportError, OSError:
         return False

@@ -117,7 +117,7 @@ class RecordingEngine:
         self.calls.append(call)
         try:
             response = await perform(request)
-        except (RefusedError, CompactedError, FutureRevisionError):
+        except RefusedError, CompactedError, FutureRevisionError:
             call.returned = next(self._ticks)
             raise
         call.returned, call.response = next(self._ticks), response

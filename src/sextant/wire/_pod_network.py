@@ -5,6 +5,7 @@ connection to its Unix socket with one byte and a new, unconnected TCP socket of
 The receiver connects it as usual. No data passes the broker, so connections outlast it.
 """
 
+import asyncio
 import errno
 import os
 import socket
@@ -14,7 +15,6 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, ip_address
 from pathlib import Path
 
-from sextant.foundation import _cancellation
 from sextant.foundation._platform.loop import readable
 from sextant.foundation._unix_sockets import short_address
 
@@ -35,7 +35,7 @@ class PodRoute:
     async def open_socket(self) -> socket.socket:
         """Return an unconnected socket in the pod network, or raise ``OSError``."""
         try:
-            async with _cancellation.timeout(ANSWER_SECONDS):
+            async with asyncio.timeout(ANSWER_SECONDS):
                 return await receive_socket(self.broker)
         except OSError as error:
             cause = f"the node's listeners give no socket for {self.address}: {error.strerror or 'no answer'}"

@@ -78,7 +78,7 @@ def parse_address(host: str) -> Address | None:
     text = host.strip("[]").partition("%")[0].removesuffix(".")
     try:
         address = IPv4Address(socket.inet_aton(text)) if _NUMERIC.fullmatch(text) else ip_address(text)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if int(address) > 1 and any(address in network for network in _EMBEDDING_IPV4):
         return IPv4Address(address.packed[-4:])

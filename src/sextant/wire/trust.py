@@ -45,7 +45,7 @@ def client_context(*, ca_file: str | None = None, ca_data: bytes | None = None, 
     """Return a client's TLS context. It trusts the CAs in ``ca_file`` and ``ca_data``, or else the system's roots.
 
     Whatever is listed is a trust anchor, also an intermediate CA or a server's own certificate. The strict RFC 5280
-    checks that Python enables from 3.13 on stay off: the CAs of many TLS-inspecting proxies fail them.
+    checks that Python enables by default stay off: the CAs of many TLS-inspecting proxies fail them.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN

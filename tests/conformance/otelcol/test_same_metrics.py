@@ -201,6 +201,6 @@ async def test_the_same_metrics_come_out(tmp_path: Path) -> None:
     ours = await outputs(OURS, cases, tmp_path / "ours.yaml")
     theirs = [[item for item in one if "point" in item] for one in theirs]  # we drop a metric without points
     titles = [f"{number} {case.type} {case.config}" for number, case in enumerate(cases)]
-    if differences := "".join(map(difference, titles, theirs, ours)):
+    if differences := "".join(map(difference, titles, theirs, ours, strict=False)):
         pytest.fail(differences, pytrace=False)
     assert all(theirs)

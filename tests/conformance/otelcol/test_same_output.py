@@ -158,7 +158,7 @@ async def test_processors_and_connectors(tmp_path: Path) -> None:
     theirs = await outputs(ORIGINAL, cases, tmp_path / "theirs.yaml")
     ours = await outputs(OURS, cases, tmp_path / "ours.yaml")
     titles = [f"{case.type} of {case.signal} {str(case.config)[:100]}" for case in cases]
-    if differences := "".join(map(difference, titles, theirs, ours)):
+    if differences := "".join(map(difference, titles, theirs, ours, strict=False)):
         pytest.fail(differences, pytrace=False)
     assert all(theirs)
 

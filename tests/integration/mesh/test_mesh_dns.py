@@ -41,7 +41,7 @@ async def lookup(port, host, kind=A):
         client.send(struct.pack("!6H", 7, 0x100, 1, 0, 0, 0) + name + struct.pack("!HH", kind, 1))
         try:
             answer = await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 512), 5)
-        except (ConnectionRefusedError, TimeoutError):
+        except ConnectionRefusedError, TimeoutError:
             return None
     return ipaddress.ip_address(answer[-4 if kind == A else -16 :]) if answer[7] else ""
 

@@ -65,7 +65,7 @@ class Engine(Client):
     def answers(self) -> bool:
         try:
             return self.request("GET", "/_ping").status == 200
-        except (ConnectionError, FileNotFoundError):
+        except ConnectionError, FileNotFoundError:
             return False
 
     def pull_first_image(self) -> None:

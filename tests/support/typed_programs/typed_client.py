@@ -1,8 +1,6 @@
 """Typed use of the client and informers. A checker must report exactly the lines that end in "wrong"."""
 
-from typing import Any, TypedDict, assert_type
-
-from typing_extensions import ReadOnly
+from typing import Any, ReadOnly, TypedDict, assert_type
 
 from sextant.client import (
     DeletedFinalStateUnknown,

@@ -235,7 +235,7 @@ async def served(data_dir, host, port, name):
             try:
                 context = ssl.create_default_context(cafile=data_dir / "pki" / "ca.crt")
                 reader, writer = await asyncio.open_connection(host, port, ssl=context, server_hostname=name)
-            except (FileNotFoundError, ConnectionRefusedError):
+            except FileNotFoundError, ConnectionRefusedError:
                 await SystemClock().sleep(0.05)
                 continue
             writer.write(b"GET /readyz HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")

@@ -67,7 +67,7 @@ class Machine:
         """Return whether ``work`` came to its end. Afterwards the disk is back."""
         try:
             work()
-        except (Killed, OSError):
+        except Killed, OSError:
             return False
         finally:
             if self.away.exists():

@@ -167,7 +167,7 @@ def test_changing_and_damaged_protobuf_is_read_as_by_protobufs_own_decoder(seed)
             found = outcome(decoded, damaged, reader)
             try:
                 expected = outcome(modelled, damaged, grouping)
-            except (DecodeError, ValueError, OverflowError):
+            except DecodeError, ValueError, OverflowError:
                 continue  # damage to a field that a scrape does not use may go unnoticed
             assert found == expected, damaged
 

@@ -170,7 +170,7 @@ async def test_a_sink_hears_of_many_new_series_before_it_gets_them(serve) -> Non
         await until(sink.all)
         told = [dict(labels)["__name__"] for labels in sink.targets[0].expected]
         assert told == names
-        assert all(map(operator.is_, sink.targets[0].expected, sink.all()[0].series))
+        assert all(map(operator.is_, sink.targets[0].expected, sink.all()[0].series, strict=False))
         sink.largest = 20_000
         target.text = "".join(f"n{number} 1\n" for number in range(12_000))
         await until(lambda: len(sink.all()[-1].series) < 10)

@@ -1,5 +1,6 @@
 """``scripts/install/install_environment.py``, by which the Makefile installs with uv, pip's settings and the lock."""
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -52,6 +53,22 @@ def test_the_environments_own_pip_conf_counts(tmp_path, monkeypatch):
     assert pip_settings(tmp_path / "bin/python")["index-url"] == "https://install.test/simple"
 
 
+def test_an_environment_of_an_older_python_gets_this_one_and_keeps_its_libraries(tmp_path, monkeypatch):
+    library = tmp_path / "lib/python3.11/site-packages/orjson"
+    library.mkdir(parents=True)
+    (tmp_path / "bin").mkdir()
+    for name in ("python", "python3", "python3.11", "pip"):
+        (tmp_path / "bin" / name).symlink_to("/bin/false")
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setenv("SEXTANT_NATIVE", "0")
+    monkeypatch.setattr(subprocess, "Popen", lambda _command: contextlib.nullcontext())
+    monkeypatch.setattr(install_environment, "install", lambda _python, _requirements: None)
+    install_environment.main(tmp_path, "examples")
+    assert (tmp_path / "bin/python").samefile(sys.executable)
+    assert not (tmp_path / "bin/pip").exists()
+    assert library.exists()
+
+
 def test_uv_mixes_indexes_only_where_pip_does():
     assert "UV_INDEX_STRATEGY" not in uv_variables({}, {"UV_INDEX": "private"})
     assert uv_variables({"extra-index-url": "private"}, {})["UV_INDEX_STRATEGY"] == "unsafe-best-match"
@@ -78,7 +95,6 @@ def test_pip_installs_only_where_uv_cannot(monkeypatch, capsys, settings, uv, ca
 
 @pytest.mark.ci
 @needs_peer("uv")
-@pytest.mark.parametrize("python", ["3.11", "3.14"])
 @pytest.mark.parametrize(
     ("platform", "macos", "extra"),
     [
@@ -90,7 +106,8 @@ def test_pip_installs_only_where_uv_cannot(monkeypatch, capsys, settings, uv, ca
         ("windows", "", "dev"),
     ],
 )
-def test_the_lock_resolves_to_wheels(platform, macos, extra, python):
+def test_the_lock_resolves_to_wheels(platform, macos, extra):
+    python = (ROOT / ".python-version").read_text().strip()
     target = [f"--python-platform={platform}", f"--python-version={python}", f"--python={sys.executable}"]
     wanted = ["pyproject.toml", f"--extra={extra}", f"--constraints={LOCK}", "--only-binary=:all:"]
     command = [find_peer("uv"), "pip", "compile", "--no-annotate", "--no-header", *target, *wanted]

@@ -113,7 +113,7 @@ def test_every_field_takes_and_refuses_what_protobuf_does():
                 continue  # protobuf fails to look such a name up
             try:
                 expected = by_protobuf(field.containing_type, document)
-            except (json_format.ParseError, ValueError, OverflowError):
+            except json_format.ParseError, ValueError, OverflowError:
                 with pytest.raises(ValueError, match=f"^{field.json_name}: "):
                     transcode(field.containing_type, document)
             else:

@@ -295,7 +295,7 @@ class Session(Context):
         await self.delete_pod(pod, 1 if grace_seconds == 0 else grace_seconds)  # with 0, the pod is gone before that
         await wait_until_gone(self.client, PODS, pod)
 
-    async def changes(self) -> AsyncGenerator[None, None]:
+    async def changes(self) -> AsyncGenerator[None]:
         """Yield at once, and whenever the project's pods have changed."""
         project, namespace = self.place
         while True:

@@ -17,7 +17,6 @@ from sextant._compose.workloads.events import wait_for_exit
 from sextant._compose.workloads.executing import stream_fields
 from sextant.client._stdio.channels import Stdio, converse, read_input
 from sextant.foundation import exit_codes
-from sextant.foundation._cancellation import TaskGroup
 
 
 def attach(
@@ -81,7 +80,7 @@ async def _relay_until_detached(session: Session, container_id: str, keys: bytes
     near.setblocking(False)
     keyboard = _Keyboard()
     with near, far:
-        async with contextlib.aclosing(keyboard.pieces), TaskGroup() as group:
+        async with contextlib.aclosing(keyboard.pieces), asyncio.TaskGroup() as group:
             send = partial(asyncio.get_running_loop().sock_sendall, near)
             typing = group.create_task(copy_input(keyboard, send, keys))
             relaying = group.create_task(

@@ -16,7 +16,6 @@ from sextant.api._projects import State
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.pod_logs import copy_log
-from sextant.foundation._cancellation import TaskGroup
 
 _POLL_SECONDS = 0.1
 _COMEBACK_SECONDS = 3.0
@@ -116,7 +115,7 @@ class PodFollower:
                 await print_log(session, container, self._printer, self._history, **history_query(self._history))
         while not session.record:  # the first deployment makes it
             await session.clock.sleep(_POLL_SECONDS)
-        async with TaskGroup() as group, aclosing(session.changes()) as changes:
+        async with asyncio.TaskGroup() as group, aclosing(session.changes()) as changes:
             async for _ in changes:
                 if not (await self._update(group) or is_endless or await self._comes_back(group, comeback_seconds)):
                     break
@@ -130,7 +129,7 @@ class PodFollower:
         containers = containers_of(await self._session.all_services())
         return [one for one in containers if one.replica.has_pod and self._is_watched(one)]
 
-    async def _update(self, group: TaskGroup) -> bool:
+    async def _update(self, group: asyncio.TaskGroup) -> bool:
         """Look for runs that have begun or ended. Return whether any container has not ended for good."""
         containers = await self._containers()
         self._printer.register(one.short_name for one in containers if self._is_shown(one))
@@ -146,7 +145,7 @@ class PodFollower:
                     self._last_ending = group.create_task(ending)
         return any(container.replica.state is not State.EXITED for container in containers)
 
-    def _begin_copies(self, group: TaskGroup, container: Container) -> list[asyncio.Task[None]]:
+    def _begin_copies(self, group: asyncio.TaskGroup, container: Container) -> list[asyncio.Task[None]]:
         if not self._is_shown(container):
             return []
         query = {"follow": "true"}
@@ -175,7 +174,7 @@ class PodFollower:
         if counts:
             self._publish(Exit(container, code, is_restarting))
 
-    async def _comes_back(self, group: TaskGroup, seconds: float) -> bool:
+    async def _comes_back(self, group: asyncio.TaskGroup, seconds: float) -> bool:
         """Whether a container runs after all: the command is still starting it, or another is restarting it."""
         while self._is_starting():
             await self._session.clock.sleep(_POLL_SECONDS)

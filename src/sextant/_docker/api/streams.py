@@ -211,7 +211,7 @@ def _terminal_size(call: Call) -> tuple[int, int]:
     return height, width
 
 
-async def _encoded(items: AsyncGenerator[Item, None], encode: Callable[[Item], bytes]) -> AsyncIterator[bytes]:
+async def _encoded(items: AsyncGenerator[Item], encode: Callable[[Item], bytes]) -> AsyncIterator[bytes]:
     async with contextlib.aclosing(items):
         async for item in items:
             yield encode(item)

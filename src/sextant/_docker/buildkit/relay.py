@@ -75,7 +75,7 @@ class Relay:
                     await runtime.delete_image(export.staged_name)
         return response
 
-    async def progress(self, ref: str, metadata: Pairs = ()) -> AsyncGenerator[bytes, None]:
+    async def progress(self, ref: str, metadata: Pairs = ()) -> AsyncGenerator[bytes]:
         """Yield the encoded ``StatusResponse`` messages of a build."""
         request = encode(MESSAGES["StatusRequest"](ref=ref))
         async with (

@@ -51,7 +51,7 @@ class Archives:
             await started.result()
             yield started
 
-    async def read_layer(self, root: Path, changes: Iterable[Change]) -> AsyncGenerator[bytes, None]:
+    async def read_layer(self, root: Path, changes: Iterable[Change]) -> AsyncGenerator[bytes]:
         """Yield the pieces of an image layer with the ``changes`` below ``root``."""
         paths = [(path, kind == DELETED) for path, kind in changes]
         async with self._start("read_layer", View(str(root)), paths=paths) as started:

@@ -51,5 +51,5 @@ def parse_logins(header: str) -> dict[str, Credentials]:
 def _decode_header(header: str, target: type[Target]) -> Target:
     try:
         return decode(base64.urlsafe_b64decode(f"{header}=="), target)
-    except (ValueError, InvalidParameterError):
+    except ValueError, InvalidParameterError:
         return decode(b"", target)  # as in Docker: clients send placeholders where they have no login

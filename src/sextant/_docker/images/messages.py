@@ -8,7 +8,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.manifest import Descriptor
 
-Messages = AsyncGenerator[JSONObject, None]
+Messages = AsyncGenerator[JSONObject]
 """An operation, which runs while its messages are read, and is cancelled by closing it."""
 
 

@@ -48,7 +48,9 @@ def matches(pattern: str, name: str) -> bool:
     """Whether a name or its repository matches the filter ``reference``, whose wildcards stop at slashes."""
     patterns = pattern.replace("[^", "[!").split("/")
     candidates = (text.split("/") for text in (name, repository_of(name)))
-    return any(len(parts) == len(patterns) and all(map(fnmatchcase, parts, patterns)) for parts in candidates)
+    return any(
+        len(parts) == len(patterns) and all(map(fnmatchcase, parts, patterns, strict=False)) for parts in candidates
+    )
 
 
 def parse_platform(text: str) -> Platform:

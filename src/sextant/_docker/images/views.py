@@ -18,7 +18,7 @@ def created_at(document: JSONMapping) -> int:
     """Return the time of an image's configuration or history entry, or 0 if it has no valid one."""
     try:
         return int(datetime.fromisoformat(str(document.get("created"))).timestamp() * SECOND)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0
 
 

@@ -47,7 +47,7 @@ def parse_json(body: bytes) -> Any:
     except (msgspec.DecodeError, RecursionError) as error:
         try:
             return _parse_leniently(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise InvalidParameterError(f"invalid JSON: {error}") from None
 
 

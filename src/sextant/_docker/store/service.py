@@ -158,7 +158,7 @@ class ContainerStore:
         """Save what has happened and cannot be undone. While the API server fails, a task keeps trying."""
         try:
             await self.save(container)
-        except (SextantError, TransportError, OSError):
+        except SextantError, TransportError, OSError:
             name = f"saving container {container.name}"
             retries = guard(name, lambda: self.save(container), self._daemon.clock, Backoff(1.0, 30.0), logger)
             self._daemon.spawn(retries, name)

@@ -23,7 +23,6 @@ from sextant._docker.oci.process import user_of
 from sextant._docker.store.service import ContainerStore
 from sextant._docker.streams.clients import DEFAULT_DETACH_KEYS, Client, copy_input, parse_detach_keys
 from sextant._docker.streams.tasks import require_task
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import first_of
@@ -222,7 +221,7 @@ class Execs:
     async def _supervise(self, instance: Exec, process: Process) -> None:
         outputs = {STDOUT: process.stdout} | ({STDERR: process.stderr} if process.stderr else {})
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 copies = [group.create_task(_copy_output(instance, *output)) for output in outputs.items()]
                 self._mark_exited(instance, await process.wait())
                 await asyncio.wait(copies, timeout=_DRAIN_SECONDS)

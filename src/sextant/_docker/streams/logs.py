@@ -43,7 +43,7 @@ class LogQuery:
 
 async def read_log(
     path: Path, query: LogQuery, clock: Clock, run_ended: asyncio.Event | None = None
-) -> AsyncGenerator[list[Message], None]:
+) -> AsyncGenerator[list[Message]]:
     """Yield batches of messages: those that the log has now, or with ``run_ended`` all until that is set."""
     selector = _Selector(query)
     with contextlib.closing(LogReader(path, is_following=run_ended is not None)) as files:

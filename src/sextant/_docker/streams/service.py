@@ -84,7 +84,7 @@ class Streams:
         has_log = container.host_config["LogConfig"]["Type"] != "none"
         return str(self._store.directory(container) / "output-v1.log") if has_log else ""
 
-    def read_log(self, container: Container, query: LogQuery, *, follow: bool) -> AsyncGenerator[list[Message], None]:
+    def read_log(self, container: Container, query: LogQuery, *, follow: bool) -> AsyncGenerator[list[Message]]:
         """Return batches of messages. With ``follow`` they go on to the end of the current run."""
         path = self._log_file(container)
         if not path:

@@ -41,7 +41,7 @@ _LINK_COLUMNS = {
 """The columns of /proc/net/dev."""
 
 
-async def sample_stats(daemon: Daemon, store: ContainerStore, container: Container) -> AsyncGenerator[JSONObject, None]:
+async def sample_stats(daemon: Daemon, store: ContainerStore, container: Container) -> AsyncGenerator[JSONObject]:
     """Yield a sample each second until the container is removed. While it does not run, the samples are empty."""
     previous = _empty_sample()
     while True:

@@ -313,7 +313,7 @@ class Catalog:
     async def remove_if_unused(self, name: str) -> bool:
         try:
             await self.remove(name)
-        except (ConflictError, NotFoundError):
+        except ConflictError, NotFoundError:
             return False
         return True
 

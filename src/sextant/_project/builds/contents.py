@@ -178,7 +178,7 @@ def _choose(root: Path, places: list[Path], candidates: list[Source], models: _M
     try:
         files = find_compose_files(root, os.environ, models.boundary) if places else []
         reason = _why_not_manifests(root, files, places, candidates, models) if files else ""
-    except (SextantError, OSError):  # deploying the manifests reports it
+    except SextantError, OSError:  # deploying the manifests reports it
         reason = ""
     if not reason:
         return ManifestChoice(were_found=bool(places))

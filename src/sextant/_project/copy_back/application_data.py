@@ -202,7 +202,7 @@ class ApplicationData:
         try:
             for writer in holders:
                 self._last_copies[writer.key] = await self._copy_all(writer)
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             await self.resume()
             raise
         return {writer.source for writer in holders}

@@ -53,5 +53,5 @@ def may_be_declared_data(file: Path) -> bool:
     try:
         folders = [folder for folder in file.parents if (folder / FILE_NAME).exists()]
         return any(Declarations(folder).is_data(file.relative_to(folder).as_posix()) for folder in folders)
-    except (OSError, DevError):  # the copy that follows reports it
+    except OSError, DevError:  # the copy that follows reports it
         return True

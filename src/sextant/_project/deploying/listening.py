@@ -70,7 +70,7 @@ async def _ask(endpoint: Endpoint, clock: Clock) -> bytes | None:
                         pass
     except TimeoutError:
         return answer or None
-    except (OSError, asyncio.IncompleteReadError):
+    except OSError, asyncio.IncompleteReadError:
         return answer
     return answer
 

@@ -1,5 +1,6 @@
 """Following the logs of all containers of a project, through restarts and rollouts."""
 
+import asyncio
 from collections.abc import Callable, Iterator
 
 from sextant._project.manifests.workloads import PROJECT_LABEL
@@ -7,7 +8,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.pod_logs import copy_log
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
@@ -30,7 +30,7 @@ async def list_pods(client: RestClient, project: str, namespaces: set[str]) -> l
 class LogFollower:
     """Streams containers' logs, prefixing each line with the pod's name. Its tasks run in the task group ``group``."""
 
-    def __init__(self, client: RestClient, group: TaskGroup, output: Callable[[str], None]) -> None:
+    def __init__(self, client: RestClient, group: asyncio.TaskGroup, output: Callable[[str], None]) -> None:
         self._client, self._group, self._output = client, group, output
         self._followed: set[str] = set()
 
@@ -54,5 +54,5 @@ class LogFollower:
         try:
             if rest := await copy_log(self._client, pod["metadata"]["namespace"], name, query, write, _LINE_BYTES):
                 write([rest])
-        except (StatusError, TransportError, TimeoutError):
+        except StatusError, TransportError, TimeoutError:
             self._followed.discard(status["containerID"])  # if it still runs, the next call follows it again

@@ -35,7 +35,6 @@ from sextant._project.sources.watching import Snapshot
 from sextant._project.sync.supervisor import add_supervisor
 from sextant._project.trust.sandbox import BuildSandbox
 from sextant.cluster.supervision import preflight
-from sextant.foundation._cancellation import TaskGroup
 from sextant.images.building._request import StepError
 from sextant.images.building.builder import extend_image
 from sextant.images.building.cache import BuildCache
@@ -122,7 +121,7 @@ class ReleaseBuilder:
             for group in groups.values():
                 await seek_approvals(group[0], self.options.build, self._sandbox, self._cache)
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 builds = [tasks.create_task(self._build(one, is_alone=len(groups) == 1)) for one in groups.values()]
         except ExceptionGroup as failures:
             first = failures.exceptions[0]

@@ -69,7 +69,7 @@ def _project_scripts(root: Path, boundary: Boundary) -> Iterator[tuple[Path, str
     for file in sorted(file for file in root.iterdir() if _FILE_NAME.fullmatch(file.name)):
         try:
             text = as_utf8(boundary.read(file, _MAX_FILE_BYTES)).decode(errors="replace")
-        except (OSError, OutsideProjectError):  # the project does not need the file
+        except OSError, OutsideProjectError:  # the project does not need the file
             continue
         for script in _scripts(file, re.sub(r"\\\n", " ", text.replace("\r\n", "\n"))):
             yield file, script
@@ -85,7 +85,7 @@ def _scripts(file: Path, text: str) -> list[str]:
         return [_MAKE_VARIABLE.sub(lambda match: variables.get(match[1], match[0]), line) for line in lines]
     try:
         package = json.loads(text)
-    except (ValueError, RecursionError):  # its build reports that
+    except ValueError, RecursionError:  # its build reports that
         return []
     scripts = package.get("scripts") if isinstance(package, dict) else None
     return [script for script in scripts.values() if isinstance(script, str)] if isinstance(scripts, dict) else []

@@ -55,7 +55,7 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
         if _ENV_FILE.fullmatch(name):
             return _is_text(file, version)  # Babylon.js has textures of this name
         return status.st_size <= _LARGEST_KEY_FILE and _has_secret_content(file, version)
-    except (FileNotFoundError, NotADirectoryError, PermissionError):  # a build cannot read it either
+    except FileNotFoundError, NotADirectoryError, PermissionError:  # a build cannot read it either
         return False
 
 

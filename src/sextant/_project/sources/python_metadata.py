@@ -112,7 +112,7 @@ def _setup_py(file: Path, boundary: Boundary) -> dict[str, Any]:
     """Return the arguments of ``setup()``; None for one that is neither a literal nor a variable that holds one."""
     try:
         module = ast.parse(text_of(file, boundary), file)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return {"install_requires": None}
     names = [node.id for node in ast.walk(module) if isinstance(node, ast.Name)]
     constants = {

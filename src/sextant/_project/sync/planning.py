@@ -160,5 +160,5 @@ def _read(file: Path, root: Path) -> SyncedFile:
         return SyncedFile(Boundary(root).read(file), is_executable=bool(status.st_mode & 0o100))
     except OutsideProjectError:
         raise _RebuildError from None
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return SyncedFile(None)

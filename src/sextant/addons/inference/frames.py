@@ -10,7 +10,6 @@ from typing import Generic, NamedTuple, TypeVar
 from sextant.addons.inference.catalogue import Catalogue, Prediction, Version
 from sextant.addons.inference.errors import DroppedError
 from sextant.addons.inference.tensors import Tensor
-from sextant.foundation._cancellation import TaskGroup
 
 T = TypeVar("T")
 
@@ -60,7 +59,7 @@ class FramePipeline(ABC, Generic[T]):
 
     async def run(self) -> None:
         """Process queued frames until cancelled, or until a frame does not match the model's inputs."""
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for _ in range(self.concurrency()):
                 group.create_task(self._work())
 

@@ -20,7 +20,6 @@ from sextant.addons.inference.frames import FramePipeline, FrameQueue
 from sextant.addons.inference.stage import StageQueue
 from sextant.addons.inference.stats import SourceStats
 from sextant.addons.inference.tensors import TensorType, from_raw
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
@@ -138,7 +137,7 @@ async def run_source(
         frames.numbers = itertools.count(stats.frames)
         frames.flush = results.flush
         program = started_program(*source.command, own_group=True, limit=size, stdin=DEVNULL, stdout=PIPE)
-        async with program as process, TaskGroup() as group:
+        async with program as process, asyncio.TaskGroup() as group:
             assert process.stdout is not None
             worker, code, left = group.create_task(frames.run()), None, 0
             try:

@@ -101,7 +101,7 @@ class NeuralGuest(Guest):
         context.outputs = []
         try:
             outputs = list(self._models.compute(context.model, dict(context.inputs)).values())
-        except (DroppedError, UnknownModelError):
+        except DroppedError, UnknownModelError:
             raise
         except InferenceError as error:
             raise _RefusedError(Errno.RUNTIME_ERROR, str(error)) from error

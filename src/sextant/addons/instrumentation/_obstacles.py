@@ -45,5 +45,5 @@ def _may_run_on(spec: JSONObject, node: JSONObject) -> bool:
         return False
     try:
         return fits_node(spec, node)
-    except (LookupError, ValueError):  # a malformed affinity, which validation reports after admission
+    except LookupError, ValueError:  # a malformed affinity, which validation reports after admission
         return True

@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 from urllib.parse import unquote, urljoin, urlsplit
 from xml.etree import ElementTree as ET
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.programs import run_program
 from sextant.images.building.python import pip_command
 from sextant.images.building.tool_settings import tool_settings
@@ -156,7 +155,7 @@ async def _fetch_all(downloads: Sequence[_Download]) -> list[bytes]:
 async def _gather(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run coroutines at the same time. The first failure ends the others, and is raised."""
     try:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(coroutine) for coroutine in coroutines]
     except ExceptionGroup as failures:
         first = failures.exceptions[0]

@@ -35,7 +35,6 @@ from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
@@ -193,7 +192,7 @@ class Pipelines:
 
     async def _lead(self) -> None:
         self._is_leading = True
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             await self._start_work(group.create_task)
 
     async def _start_work(self, spawn: Callable[..., object]) -> None:

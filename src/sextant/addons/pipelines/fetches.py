@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 
 from sextant.addons.pipelines.model.runs import RunError
 from sextant.apimachinery.meta import key_of
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.fair_limiter import FairLimiter
 from sextant.foundation.jsonio import JSONObject
@@ -35,13 +34,13 @@ class Fetches:
     def __init__(self, clock: Clock) -> None:
         self.requeue: dict[str, Callable[[str], None]] = {}
         self._clock = clock
-        self._group: TaskGroup | None = None
+        self._group: asyncio.TaskGroup | None = None
         self._tasks: dict[tuple[str, str], dict[tuple[str, str], asyncio.Task[Any]]] = {}
         self._limiter = FairLimiter(MAX_FETCHES, MAX_FETCHES_PER_SERVER)
 
     async def run(self) -> None:
         """Own the fetches until cancelled. At other times ``result`` waits for its fetch."""
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             self._group = group
             try:
                 await asyncio.get_running_loop().create_future()

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
-from sextant.foundation import _cancellation
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.programs import find_program, run_program
 from sextant.wire.dialer import connect
@@ -194,7 +193,7 @@ async def _reachable(addresses: list[str], port: int) -> str:
     """Return the address that wins a race. git races the addresses of HTTP servers, but not for its own protocol."""
     if len(addresses) == 1:
         return addresses[0]
-    async with _cancellation.timeout(TIMEOUT_SECONDS):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         transport, _ = await connect(asyncio.Protocol, addresses[0], port, addresses=addresses)
     peer = transport.get_extra_info("peername")
     transport.close()

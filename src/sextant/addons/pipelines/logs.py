@@ -1,5 +1,6 @@
 """Streams the logs of a run: tasks concurrently, and each task's steps in order."""
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -9,7 +10,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.pod_logs import copy_log
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal
 
@@ -34,7 +34,7 @@ class LogFollower:
     async def follow(self, resource: ResourceType, name: str, label: str = "") -> JSONObject:
         """Stream a run's logs as ``[TASK : STEP] LINE`` until it finishes, and return the finished run."""
         run, seen = await self.client.get(resource, name, self.namespace), set[tuple[str, str]]()
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             while True:
                 status = run.get("status", {})
                 for child in status.get("childReferences", ()):

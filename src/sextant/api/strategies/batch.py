@@ -248,7 +248,7 @@ def _check_time_zone(name: str | None) -> list[FieldError]:
         ]
     try:
         zoneinfo.ZoneInfo(name)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         return [field.invalid(path, name, f"unknown time zone {name}")]
     return []
 

@@ -152,7 +152,7 @@ def _check_secret_type(obj: JSONObject, data: dict[str, str]) -> list[FieldError
 def _is_json(encoded: str) -> bool:
     try:
         return isinstance(orjson.loads(base64.b64decode(encoded, validate=True)), dict | None)
-    except (binascii.Error, orjson.JSONDecodeError):
+    except binascii.Error, orjson.JSONDecodeError:
         return False
 
 

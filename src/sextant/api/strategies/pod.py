@@ -126,7 +126,7 @@ class PodStrategy(Strategy):
             if _names(asked, key) != _names(spec, key):
                 spec[key] = asked.get(key) or []
             elif key in spec:
-                spec[key] = list(map(_resized, spec[key], asked[key]))
+                spec[key] = list(map(_resized, spec[key], asked[key], strict=False))
         if asked.get("resources") is not None:
             spec["resources"] = asked["resources"]
             fill_pod_level_resources(spec)

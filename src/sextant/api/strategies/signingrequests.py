@@ -121,7 +121,7 @@ def _request_problem(pem: bytes) -> str:
         return "PEM block type must be CERTIFICATE REQUEST"
     try:
         return "" if x509.load_der_x509_csr(base64.b64decode(body)).is_signature_valid else "invalid signature"
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return "must be a valid PKCS#10 certificate request"
 
 
@@ -131,6 +131,6 @@ def _certificate_problem(pem: bytes) -> str:
             return f'only CERTIFICATE PEM blocks are allowed, found "{kind}"'
         try:
             x509.load_der_x509_certificate(base64.b64decode(body))
-        except (ValueError, x509.InvalidVersion):
+        except ValueError, x509.InvalidVersion:
             return "x509: malformed certificate"
     return "" if blocks else "must contain at least one CERTIFICATE PEM block"

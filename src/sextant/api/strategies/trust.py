@@ -94,11 +94,11 @@ def key_pair_problem(certificate: bytes, key: bytes) -> str:
             return f'tls: failed to find "{wanted}" PEM block in {word} input; PEM inputs may have been switched'
     try:
         public = x509.load_pem_x509_certificate(certificate).public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return "x509: malformed certificate"
     try:
         private = serialization.load_pem_private_key(key, None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "tls: failed to parse private key"
     return "" if private.public_key() == public else "tls: private key does not match public key"
 
@@ -300,7 +300,7 @@ def _requested_key(spec: JSONObject) -> Any:
     """Return the public key of a certificate request, or None if it cannot be parsed."""
     try:
         return x509.load_der_x509_csr(base64.b64decode(spec.get("stubPKCS10Request") or "")).public_key()
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return None
 
 

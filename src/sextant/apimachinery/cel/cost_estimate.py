@@ -160,7 +160,7 @@ class _Estimator:
         if node.function == "_[_]" and nodes[0].type.name != "optional_type":
             path, entries = (*given[0].path, "@items"), given[0].entries
             return _Value(_total(given) + 1, entries.value if entries else self._size(path, node.type), path)
-        cost, size = estimate_call(node.function, list(map(self._operand, nodes, given)))
+        cost, size = estimate_call(node.function, list(map(self._operand, nodes, given, strict=False)))
         size = self._size((), node.type) if size is None else min(size, UNBOUNDED)
         return _Value(_total(given) + cost, size, entries=_union(*given) if node.function == "_+_" else None)
 

@@ -157,7 +157,7 @@ class Compiler:
             scope.budget.spend(1)
             try:
                 found = value[name]
-            except (KeyError, TypeError, IndexError):
+            except KeyError, TypeError, IndexError:
                 if not isinstance(value, Mapping):
                     raise no_overload("select", value) from None
                 raise EvaluationError(f"no such key: {name}") from None

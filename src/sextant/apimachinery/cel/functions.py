@@ -35,7 +35,9 @@ class Overload:
     def accepts(self, types: Sequence[Type]) -> Type | None:
         """Return the result's type for arguments of these types; None if they do not fit."""
         bindings: Bindings = {}
-        if len(types) != len(self.params) or not all(map(lambda a, b: fits(a, b, bindings), self.params, types)):
+        if len(types) != len(self.params) or not all(
+            map(lambda a, b: fits(a, b, bindings), self.params, types, strict=False)
+        ):
             return None
         return bound(self.result, bindings)
 

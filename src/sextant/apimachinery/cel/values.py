@@ -182,7 +182,7 @@ def equal(left: Any, right: Any) -> bool:
     if isinstance(left, Mapping) and isinstance(right, Mapping):
         return len(left) == len(right) and all(key in right and equal(value, right[key]) for key, value in left.items())
     if isinstance(left, list | tuple) and isinstance(right, list | tuple):
-        return len(left) == len(right) and all(map(equal, left, right))
+        return len(left) == len(right) and all(map(equal, left, right, strict=False))
     if isinstance(left, int | float) and isinstance(right, int | float):
         return left == right
     if isinstance(left, Optional) and isinstance(right, Optional):

@@ -385,7 +385,7 @@ def _bytes(value: Any, struct: str) -> DecodeError | Rewrite | None:
     text = value.replace("\n", "").replace("\r", "") if "\n" in value or "\r" in value else value
     try:
         data = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return DecodeError("", "[]uint8", "string", struct, f"illegal base64 data at input byte {_bad_byte(value)}")
     if rest := len(data) % 3:
         ending = base64.b64encode(data[-rest:]).decode()

@@ -44,7 +44,7 @@ def _parses(parse: Callable[[str], object]) -> Callable[[str], bool]:
     def check(text: str) -> bool:
         try:
             parse(text)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             return False
         return True
 

@@ -63,7 +63,7 @@ class FlowsHandler:
                 problem = f"its kubelet serves no flows (status {response.status})"
                 return NodeRecord(problem=problem, is_off=response.status == 404)
             return msgspec.json.decode(response.body, type=NodeRecord)
-        except (StatusError, TransportError, TimeoutError):
+        except StatusError, TransportError, TimeoutError:
             return NodeRecord(problem="its kubelet does not answer")
         except msgspec.DecodeError as error:
             return NodeRecord(problem=f"its answer cannot be decoded: {error}")

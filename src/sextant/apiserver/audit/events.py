@@ -148,7 +148,7 @@ class _AuditContext:
         try:
             document = parse(body, f"application/{syntax}")[0]
             orjson.dumps([document])
-        except (StatusError, orjson.JSONEncodeError):
+        except StatusError, orjson.JSONEncodeError:
             return None
         if self._rule.omit_managed_fields and isinstance(document, dict):
             items = document.get("items")

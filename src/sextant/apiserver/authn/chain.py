@@ -108,6 +108,6 @@ def _websocket_token(request: Request) -> str:
         if protocol.startswith(_WEBSOCKET_TOKEN_PREFIX):
             try:
                 return decode_segment(protocol.removeprefix(_WEBSOCKET_TOKEN_PREFIX)).decode()
-            except (TokenError, UnicodeDecodeError):
+            except TokenError, UnicodeDecodeError:
                 return protocol
     return ""

@@ -125,7 +125,7 @@ def _extra_groups(secret: JSONObject) -> Iterable[str]:
 def _text(secret: JSONObject, key: str) -> str:
     try:
         return base64.b64decode((secret.get("data") or {}).get(key, "")).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return ""
 
 

@@ -64,7 +64,7 @@ class _GCM:
     def open(self, value: bytes, place: bytes) -> bytes | None:
         try:
             return self._aes.decrypt(value[:_NONCE_BYTES], value[_NONCE_BYTES:], place)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             return None
 
 

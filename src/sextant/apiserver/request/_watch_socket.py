@@ -10,8 +10,6 @@ from collections.abc import Callable
 from typing import Final
 
 from sextant.apiserver.request.negotiation import PROTOBUF
-from sextant.foundation import _cancellation
-from sextant.foundation._cancellation import TaskGroup
 from sextant.wire.http.messages import Reply, Request, SharedChunk, StreamingResponse, WebSocket, WebSocketResponse
 from sextant.wire.limits import Limits
 
@@ -87,7 +85,7 @@ class _EventStream:
 
     async def run(self) -> None:
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 tasks = group.create_task(self._send()), group.create_task(self._ignore_messages())
                 await self._ended.wait()
                 for task in tasks:
@@ -105,9 +103,9 @@ class _EventStream:
             event = self._events.popleft()
             self.pending -= len(event)
             try:
-                async with _cancellation.timeout(_LIMITS.stall_seconds):
+                async with asyncio.timeout(_LIMITS.stall_seconds):
                     await self._socket.send(event[_LENGTH_BYTES:] if self._is_binary else event.decode())
-            except (ConnectionError, TimeoutError):
+            except ConnectionError, TimeoutError:
                 break
         self._ended.set()
 

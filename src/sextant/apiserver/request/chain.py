@@ -21,7 +21,6 @@ from sextant.apiserver.request.negotiation import status_reply
 from sextant.apiserver.request.path import resolve
 from sextant.apiserver.request.stats import RequestStats
 from sextant.apiserver.request.user import ANONYMOUS, NOBODY, Authenticator, UserInfo
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.go.durations import parse_seconds
 from sextant.store.engine import StoreError
@@ -204,7 +203,7 @@ async def _hear_out(request: Request) -> None:
         return
     heard = 0
     with contextlib.suppress(TimeoutError, BodyReadError):
-        async with _cancellation.timeout(_HEARING_SECONDS):
+        async with asyncio.timeout(_HEARING_SECONDS):
             async for piece in request.body_stream:
                 heard += len(piece)
                 if heard > _HEARING_BYTES:

@@ -114,7 +114,7 @@ def status_reply(ctx: RequestContext, error: status.StatusError) -> Response:
     """
     try:
         reply = object_reply(ctx, error.status, error.code)
-    except (status.StatusError, AttributeError, KeyError, TypeError, ValueError):
+    except status.StatusError, AttributeError, KeyError, TypeError, ValueError:
         reply = document_reply(ctx, error.status, ResponseFormat(), error.code)
     if error.retry_after_seconds:
         reply.headers.append(("retry-after", str(error.retry_after_seconds)))

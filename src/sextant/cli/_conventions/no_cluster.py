@@ -36,7 +36,7 @@ def note_if_stopped(error: Exception, layout: Layout, server: str) -> None:
     try:
         settings = load_settings(layout)
         is_stopped = settings is not None and settings.leads_here(server) and supervisor_pid(layout) is None
-    except (OSError, SextantError):  # such as another user's cluster; the failure to connect is still the news
+    except OSError, SextantError:  # such as another user's cluster; the failure to connect is still the news
         return
     if is_stopped:
         error.add_note(f"the cluster in {layout.root} is stopped: start it with '{to_type('up', layout=layout)}'")

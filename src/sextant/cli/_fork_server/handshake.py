@@ -33,7 +33,7 @@ def take_order(connection: socket.socket, imports: fitness.Imports) -> Order | N
         return None
     try:
         return _receive(connection, imports)
-    except (OSError, EOFError, ValueError):  # the client has gone, or is of another Python
+    except OSError, EOFError, ValueError:  # the client has gone, or is of another Python
         return None
 
 

@@ -205,6 +205,6 @@ def _is_pipe_or_device(path: Any) -> bool:
         return False
     try:
         mode = os.stat(path).st_mode  # noqa: PTH116 - it may be bytes
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return stat.S_ISFIFO(mode) or stat.S_ISCHR(mode)

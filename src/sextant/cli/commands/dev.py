@@ -209,7 +209,7 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
             raise
     except DevError as error:
         raise click.ClickException(str(error)) from error
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         _report_interruption(to_type("dev", "--delete", str(directory), layout=layout), synced, is_local=is_local)
         return exit_codes.INTERRUPTED
     return exit_codes.OK

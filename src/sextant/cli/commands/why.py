@@ -59,7 +59,7 @@ def why(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     request = WhyRequest(f"http://{target}" if _HOST_AND_PORT.match(target) else target, **options)
     try:
         return session.run(connection, lambda opened: explain(opened, request))
-    except (KubeconfigError, TransportError):
+    except KubeconfigError, TransportError:
         if not (connection.namespace or connection.context or connection.server):
             explain_files(request)
         raise

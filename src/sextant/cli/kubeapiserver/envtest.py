@@ -12,7 +12,6 @@ from pathlib import Path
 import click
 
 from sextant.cli import pace_collector
-from sextant.foundation.deferred_methods import defer_dataclass_methods
 
 _log = logging.getLogger("sextant.run")
 
@@ -62,6 +61,5 @@ def _recording_warnings(file: Path) -> Iterator[None]:
 
 if __name__ == "__main__":
     pace_collector()
-    defer_dataclass_methods()
     atexit.register(gc.freeze)  # envtest waits for the exit, which collecting a closed cluster would delay
     main(Path(sys.argv[1]), sys.argv[2:])

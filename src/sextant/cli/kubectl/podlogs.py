@@ -1,5 +1,6 @@
 """``logs``: streams each container's log, without interleaving partial lines."""
 
+import asyncio
 import sys
 
 from sextant.apimachinery.status import StatusError
@@ -10,7 +11,6 @@ from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.stored_logs import print_stored, stored_runs
 from sextant.client.pod_logs import copy_log
 from sextant.foundation import exit_codes
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 
 __all__ = ["SELECTOR_TAIL", "LogRequest", "print_logs"]
@@ -34,7 +34,7 @@ async def print_logs(session: Session, words: tuple[str, ...], request: LogReque
             f"you are attempting to follow {len(sources)} log streams, but maximum allowed concurrency is "
             f"{request.max_log_requests}, use --max-log-requests to increase the limit"
         )
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         for pod, container in sources:
             group.create_task(_copy(session, pod, container, request))
     return exit_codes.OK

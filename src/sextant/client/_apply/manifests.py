@@ -109,7 +109,7 @@ def _json_values(data: bytes) -> list[Any]:
         while following := _NOT_SPACE.search(text, end):
             _, end = json.JSONDecoder().raw_decode(text, following.start())  # only to find its end: it takes NaN
             values.append(jsonio.loads_strict(text[following.start() : end].encode())[0])
-    except (ValueError, RecursionError, jsonio.JSONError):
+    except ValueError, RecursionError, jsonio.JSONError:
         return []
     return values
 

@@ -22,7 +22,7 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PIECE = 32 * 1024
 END_OF_INPUT = bytes([CLOSE, STDIN])
 
-Messages = AsyncGenerator[bytes, None]
+Messages = AsyncGenerator[bytes]
 OnOutput = Callable[[int, bytes], None]
 """Gets ``STDOUT`` or ``STDERR``, and a piece of that stream."""
 

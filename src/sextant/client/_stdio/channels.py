@@ -70,7 +70,7 @@ async def _input(descriptor: int) -> Messages:
     yield END_OF_INPUT
 
 
-async def read_input(descriptor: int) -> AsyncGenerator[bytes, None]:
+async def read_input(descriptor: int) -> AsyncGenerator[bytes]:
     """Yield chunks from a descriptor as they arrive. A regular file cannot be polled and is read directly."""
     if sys.platform != "linux":  # Windows polls only sockets, and macOS's kqueue does not report a file's end
         while piece := await _read_in_thread(descriptor):

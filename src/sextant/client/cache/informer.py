@@ -21,7 +21,6 @@ from sextant.client.cache.reflector import Reflector, ReflectorSettings
 from sextant.client.cache.sharing import share_equal_values
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, polling
 from sextant.foundation.jsonio import JSONObject
@@ -169,7 +168,7 @@ class SharedInformer(Generic[ObjectT]):
         self._logger = logging.getLogger("sextant.client.informer")
         self._synced = asyncio.Event()
         self._registrations: list[Registration] = []
-        self._group: TaskGroup | None = None
+        self._group: asyncio.TaskGroup | None = None
         self._waiters: list[tuple[int, int, asyncio.Future[None]]] = []
 
     @property
@@ -200,7 +199,7 @@ class SharedInformer(Generic[ObjectT]):
         return registration
 
     async def run(self) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             self._group = group
             for registration in self._registrations:
                 self._start_listener(registration, group)
@@ -221,7 +220,7 @@ class SharedInformer(Generic[ObjectT]):
         bisect.insort(self._waiters, (wanted, id(future), future), key=lambda waiter: waiter[:2])
         await future
 
-    def _start_listener(self, registration: Registration, group: TaskGroup) -> None:
+    def _start_listener(self, registration: Registration, group: asyncio.TaskGroup) -> None:
         group.create_task(registration.run(self._clock), name=f"{self.resource}.listener")
         if seconds := registration.resync_seconds:
             group.create_task(self._resync_listener(registration, seconds), name=f"{self.resource}.resync")

@@ -63,7 +63,6 @@ from sextant.client.leaderelection import Candidacy, LeaderElector, LeaseSetting
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation import logs, yamlio
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._platform import signals
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -572,7 +571,7 @@ class Operator:
         self.namespace = options.namespace or self.namespace
         try:
             asyncio.run(self._main(options))
-        except (KeyboardInterrupt, asyncio.CancelledError):
+        except KeyboardInterrupt, asyncio.CancelledError:
             return
         except (SextantError, TransportError) as error:
             sys.exit(f"error: {error}")
@@ -659,7 +658,7 @@ class Operator:
         self.daemons = [Daemons(callback, dependencies, kind_of(callback), delays) for callback in self._daemons]
         for informer in informers.all():
             informer.add_handler(EventHandler(on_delete=partial(dependencies.forget_applied, informer.resource)))
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(informers.run(), name=f"{self.name}.informers")
             group.create_task(recorder.run(), name=f"{self.name}.events")
             for informer in informers.all():  # any function may read any cache; a kind that is refused may never list

@@ -12,7 +12,6 @@ from sextant.client.cache.informer import Deleted, EventHandler, Registration, S
 from sextant.client.controller.predicates import Predicate, always
 from sextant.client.response_status import is_conflict
 from sextant.client.workqueue import LOW_PRIORITY, NORMAL_PRIORITY, ShutDownError, WorkQueue
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -154,7 +153,7 @@ class Runner:
         for registration in self._registrations:
             await registration.wait_synced()
         self.enqueue_all(self.initial_keys or ())
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self.queue.run(), name=f"{self.name}.delays")
             for number in range(self._concurrency):
                 group.create_task(self._work(), name=f"{self.name}.worker-{number}")

@@ -47,7 +47,7 @@ def _is_usable(key: Path, bundles: list[Path]) -> bool:
         public = load_pem_private_key(key.read_bytes(), None).public_key()
         loaded = [x509.load_pem_x509_certificates(bundle.read_bytes()) for bundle in bundles]
         return all(public in [certificate.public_key() for certificate in bundle] for bundle in loaded)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return False
 
 

@@ -87,7 +87,7 @@ def _set_attributes(path: Path, member: tarfile.TarInfo) -> bool:
     if IN_VOLUMES.match(str(Path(member.name).parent)):  # the cluster's own files are its new owner's
         try:
             os.chown(path, member.uid, member.gid, follow_symlinks=False)  # first: it drops capabilities
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             has_owner = False
     if IN_VOLUMES.match(member.name):
         xattrs.apply(path, member.pax_headers)

@@ -53,7 +53,7 @@ def _strings(file: Path) -> Iterator[str]:
         if file.suffix not in _SUFFIXES or not file.is_file() or file.stat().st_size > _LARGEST_BYTES:
             return
         pending = [tomllib.loads(file.read_text()) if file.suffix == ".toml" else yamlio.load(file.read_bytes(), [])]
-    except (OSError, ValueError, yamlio.YAMLError):
+    except OSError, ValueError, yamlio.YAMLError:
         return  # the system that reads it reports what is wrong
     while pending:
         value = pending.pop()

@@ -28,7 +28,7 @@ LeftOut = Callable[[Found], bool]
 """Tells the entries that a capture skips. It is never true of a directory."""
 
 
-def walk_changing(path: Path, name: str) -> Generator[Found, None, None]:
+def walk_changing(path: Path, name: str) -> Generator[Found]:
     """Yield ``path`` as ``name``, and all below it but sockets: directories first, their entries in reverse order."""
     with contextlib.closing(_Position(path.parent)) as position:
         position.levels[0].unvisited.append(path.name)

@@ -29,7 +29,7 @@ def check_other_system(way_to_linux: str) -> list[Finding]:
 
 def _installation() -> list[Finding]:
     return [
-        Finding("python", sys.version_info >= (3, 11), platform.python_version(), "install Python 3.11 or newer"),
+        Finding("python", sys.version_info >= (3, 14), platform.python_version(), "install Python 3.14 or newer"),
         Finding("code", True, code_form()),
         _processor(),
     ]

@@ -31,7 +31,7 @@ def check_docker_settings() -> Iterator[Finding]:
     for file in (fixes.ROOT / "etc/docker/daemon.json", own / "docker/daemon.json"):
         try:
             config = msgspec.json.decode(file.read_text("utf-8-sig").strip() or "{}", type=_DaemonConfig)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except (OSError, ValueError, msgspec.DecodeError) as error:
             yield _unused("docker settings", str(file), f"its mirrors and proxies are unknown: {error}")

@@ -31,6 +31,6 @@ async def newer_bundle(client: RestClient, own: bytes) -> bytes | None:
 def is_issued_by_newest(certificate: bytes, bundle: bytes) -> bool:
     try:
         x509.load_pem_x509_certificate(certificate).verify_directly_issued_by(x509.load_pem_x509_certificate(bundle))
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True

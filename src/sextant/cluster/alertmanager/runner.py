@@ -20,7 +20,6 @@ from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.supervision._alertmanager_fallback import content_of as _content
 from sextant.cluster.supervision._alertmanager_fallback import note_accepted, note_refused, read_if_possible
 from sextant.cluster.systems import ALERTMANAGER
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import started_program
@@ -95,7 +94,7 @@ class _Runner:
             preexec_fn=end_with_parent if sys.platform == "linux" else None,
         ) as process:
             assert process.stderr is not None
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 log = group.create_task(_copy_log(process.stderr))
                 prober = group.create_task(_ping_while_it_answers(self._notifier, self._clock))
                 follower = group.create_task(self._follow(when_ready))

@@ -3,6 +3,7 @@
 It is not there from the start: Rancher's provisioner installs a class of that name, and could not change its fields.
 """
 
+import asyncio
 from functools import partial
 from typing import Final
 
@@ -14,7 +15,6 @@ from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Runner
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, STORAGECLASSES
 from sextant.client.rest import RestClient
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 
 LOCAL_PATH: Final = "local-path"
@@ -25,7 +25,7 @@ async def provide_local_path(client: RestClient) -> None:
     claims = SharedInformer(client, PERSISTENTVOLUMECLAIMS)
     runner = Runner("local-path-class", partial(_create_class, client), client.clock)
     runner.watch(claims, when=lambda _old, new: new is not None and _awaits_class(new))
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(claims.run())
         tasks.create_task(runner.run())
 

@@ -1,5 +1,7 @@
 """Takes the nodes' own DNS servers out of the Service kube-dns when a user points it at pods."""
 
+import asyncio
+
 from sextant.apimachinery.status import suppress_status
 from sextant.apiserver.bootstrap import DNS_NAMESPACE, DNS_SERVICE
 from sextant.client.cache.informer import SharedInformer
@@ -7,7 +9,6 @@ from sextant.client.controller.runner import Runner
 from sextant.client.events import EventRecorder
 from sextant.client.resources import ENDPOINTSLICES, SERVICES
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 
 _MESSAGE = "this Service selects pods, so the bundled DNS server no longer answers at its address"
 
@@ -26,6 +27,6 @@ async def give_way_to_dns_pods(client: RestClient) -> None:
 
     runner = Runner("cluster-dns", sync, client.clock)
     runner.watch(services)
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for loop in (events, services, runner):
             tasks.create_task(loop.run())

@@ -4,6 +4,8 @@ That is one without a class, with class ``istio``, or with class ``nginx`` while
 A cluster without such an Ingress runs no proxy. An Ingress that cannot be served gets a warning event that says why.
 """
 
+import asyncio
+
 from sextant.api._ingress_annotations import STAND_IN
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.apimachinery import meta
@@ -20,7 +22,6 @@ from sextant.cluster.bundled._gateway_additions import (
 )
 from sextant.cluster.bundled.node_role import CONTROL_PLANE_LABEL
 from sextant.cluster.bundled.objects import ensure_bundled, is_bundled
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.localports import PORTS_ANNOTATION
 
@@ -56,7 +57,7 @@ class IngressInstaller:
         self._awaiting_class: set[str] = set()
 
     async def run(self) -> None:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for part in (self._events, self._ingresses, self._classes, self._runner):
                 tasks.create_task(part.run())
 

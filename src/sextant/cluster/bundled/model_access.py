@@ -3,6 +3,7 @@
 The server can edit an InferenceService, so only Secrets of a registry login's type are ever granted.
 """
 
+import asyncio
 from functools import partial
 from typing import Final
 
@@ -14,7 +15,6 @@ from sextant.client.lookup import find
 from sextant.client.resources import SECRETS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.cluster.bundled.access import grant_reads
-from sextant.foundation._cancellation import TaskGroup
 
 INFERENCE_SERVICES: Final = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
 _USER: Final = "system:sextant:inference"
@@ -27,7 +27,7 @@ async def grant_model_access(client: RestClient) -> None:
     informer = SharedInformer(client, INFERENCE_SERVICES)
     runner = Runner("inferenceservices-access", partial(_sync, client, informer), client.clock)
     runner.watch(informer)
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(informer.run())
         tasks.create_task(runner.run())
 

@@ -3,6 +3,7 @@
 The metrics server may read no other Secret and cannot create a monitor, so it cannot widen its own access.
 """
 
+import asyncio
 from collections.abc import Iterator
 from functools import partial
 from typing import Final
@@ -12,14 +13,13 @@ from sextant.client.controller.runner import Runner
 from sextant.client.monitoring import POD_MONITORS, SERVICE_MONITORS
 from sextant.client.rest import RestClient
 from sextant.cluster.bundled.access import grant_reads
-from sextant.foundation._cancellation import TaskGroup
 
 _USER: Final = "system:sextant:metrics"
 
 
 async def grant_monitor_access(client: RestClient) -> None:
     """Keep a Role and a RoleBinding for each monitor that names credentials, until cancelled. The monitor owns both."""
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for resource in (SERVICE_MONITORS, POD_MONITORS):
             informer = SharedInformer(client, resource)
             runner = Runner(f"{resource.plural}-access", partial(_sync, client, informer), client.clock)

@@ -1,11 +1,12 @@
 """The role label of a control plane's node. NodeRestriction forbids a node to give itself one."""
 
+import asyncio
+
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Runner
 from sextant.client.resources import NODES
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 
@@ -21,6 +22,6 @@ async def keep_role_label(client: RestClient, name: str) -> None:
 
     runner = Runner("node-role", label, client.clock)
     runner.watch(nodes, when=lambda old, new: old is None or new is None or meta.uid(old) != meta.uid(new))
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         group.create_task(nodes.run())
         group.create_task(runner.run())

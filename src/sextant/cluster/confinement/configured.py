@@ -214,7 +214,7 @@ def _values(file: Path, prefix: str) -> Iterator[tuple[str, str]]:
     """
     try:
         pending: list[tuple[str, object]] = [(prefix, yamlio.load(as_utf8(file.read_bytes()), []))]
-    except (OSError, yamlio.YAMLError, UnicodeError):
+    except OSError, yamlio.YAMLError, UnicodeError:
         return  # it names nothing; the system itself reports what is wrong with the file
     for _ in range(_MAX_VALUES):
         if not pending:

@@ -137,5 +137,5 @@ def _version(path: Path) -> tuple[int, int, int] | None:
 def _status(path: Path) -> os.stat_result | None:
     try:
         return path.stat()
-    except (OSError, ValueError):  # any name that cannot be looked up
+    except OSError, ValueError:  # any name that cannot be looked up
         return None

@@ -158,7 +158,7 @@ def is_confined(pid: int) -> bool:
             and not (process / "root").samefile("/")
             and (process / "ns/user").samefile("/proc/self/ns/user")
         )
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 
@@ -225,7 +225,7 @@ def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Gra
     for grant in sorted(grants, key=lambda grant: (grant.path.resolve() != grant.path, grant)):
         try:
             tree = _clone(grant)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         stack.callback(os.close, tree)
         attributes = MOUNT_ATTR_NOSUID | (0 if grant.is_writable else MOUNT_ATTR_RDONLY)

@@ -1,7 +1,8 @@
 """Whether a member's etcd runs. It serves no clients until it has caught up with a quorum, but it does serve peers."""
 
+import asyncio
+
 from sextant.cluster.settings import ETCD_PEER_PORT
-from sextant.foundation import _cancellation
 from sextant.wire.dialer import open_stream
 
 _DIAL_SECONDS = 3.0
@@ -9,7 +10,7 @@ _DIAL_SECONDS = 3.0
 
 async def is_listening(address: str) -> bool:
     try:
-        async with _cancellation.timeout(_DIAL_SECONDS):
+        async with asyncio.timeout(_DIAL_SECONDS):
             _, writer = await open_stream(address, ETCD_PEER_PORT)
     except OSError:
         return False

@@ -23,7 +23,6 @@ from sextant.cluster.ha.membership import (
 )
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
@@ -85,7 +84,7 @@ async def why_left_behind(layout: Layout) -> str:
 
 async def watch_membership(layout: Layout, clock: Clock, on_removed: Callable[[], None]) -> None:
     """Keep the member's records current, until cancelled or until the cluster has removed the member."""
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         publishing = group.create_task(keep_publishing(layout, clock))
         await _follow_members(layout, clock, on_removed)
         publishing.cancel()

@@ -19,7 +19,6 @@ from sextant.cluster.ha.membership import (
 )
 from sextant.cluster.layout import Layout
 from sextant.cluster.wiring.join import connected
-from sextant.foundation import _cancellation
 from sextant.store.engine import StoreError
 from sextant.wire.http.messages import TransportError
 
@@ -123,11 +122,11 @@ async def lease_holders(layout: Layout) -> dict[str, str]:
     """Return the holder of each system's Lease, or "<none>" if it has expired. Empty if the API does not answer."""
     try:
         async with (
-            _cancellation.timeout(ASK_SECONDS),
+            asyncio.timeout(ASK_SECONDS),
             connected(load_file(layout.kubeconfig).client_config()) as client,
         ):
             leases, now = (await client.list(LEASES, "kube-system"))["items"], client.clock.now()
-    except (StatusError, TransportError, TimeoutError, OSError):
+    except StatusError, TransportError, TimeoutError, OSError:
         return {}
     holders = {}
     for lease in leases:

@@ -15,7 +15,6 @@ from pathlib import Path
 
 from sextant.cluster.nodes.members import FurtherNode
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
@@ -116,7 +115,7 @@ def remove_link() -> None:
 
 async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
     """Keep the link's rules in place until cancelled, since the host's firewall may be reloaded or start later."""
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         group.create_task(_keep_table(first, clock))
         group.create_task(_keep_firewall_open(clock))
 

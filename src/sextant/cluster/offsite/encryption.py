@@ -60,7 +60,7 @@ def read_identities(file: Path) -> list[Any]:
         raise EncryptionError(f"{file} is no private key: {error} (expected {expected})") from error
 
 
-def encrypted(archive: Path, recipients: list[Any], size: int) -> Generator[bytes, None, None]:
+def encrypted(archive: Path, recipients: list[Any], size: int) -> Generator[bytes]:
     """Yield the encrypted archive in pieces of ``size`` bytes, and a shorter last one."""
     pyrage = import_extra("pyrage", "age")
     try:
@@ -69,7 +69,7 @@ def encrypted(archive: Path, recipients: list[Any], size: int) -> Generator[byte
         raise EncryptionError(f"the backup cannot be encrypted: {error}") from error
 
 
-def decrypted(archive: Path, identities: list[Any], size: int) -> Generator[bytes, None, None]:
+def decrypted(archive: Path, identities: list[Any], size: int) -> Generator[bytes]:
     """Yield the decrypted archive. It is known to be whole only when the iteration has ended without an error."""
     pyrage = import_extra("pyrage", "age")
     try:
@@ -78,7 +78,7 @@ def decrypted(archive: Path, identities: list[Any], size: int) -> Generator[byte
         raise EncryptionError(f"the backup is damaged, or was encrypted for another key: {error}") from error
 
 
-def _filtered(function: Any, archive: Path, keys: list[Any], size: int) -> Generator[bytes, None, None]:
+def _filtered(function: Any, archive: Path, keys: list[Any], size: int) -> Generator[bytes]:
     """Run a function of pyrage in a thread that writes to a pipe.
 
     So an interrupt or a failed write is raised in the consumer as itself, and never passes through the library.

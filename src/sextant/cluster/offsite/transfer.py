@@ -99,7 +99,7 @@ def upload(
     """Upload a backup as the object ``target``, and return its size before encryption."""
     size = 0
 
-    def parts() -> Generator[bytes, None, None]:
+    def parts() -> Generator[bytes]:
         """Yield the archive's parts. A failed backup raises before their end, so that the upload is aborted."""
         nonlocal size
         with producing(save, directory / _staged_name(target.name)) as archive:
@@ -194,7 +194,7 @@ def _staged_name(name: str) -> str:
     return "backup.tar" if name.lower().removesuffix(ENCRYPTED_SUFFIX).endswith(".tar") else "backup.tar.gz"
 
 
-def _read(archive: Path, size: int) -> Generator[bytes, None, None]:
+def _read(archive: Path, size: int) -> Generator[bytes]:
     with archive.open("rb") as file:
         yield from iter(partial(file.read, size), b"")
 

@@ -99,7 +99,7 @@ class ImageLoader:
     def _read_record(self) -> dict[str, _Loaded]:
         try:
             return msgspec.json.decode(self._file.read_bytes(), type=_Record).archives
-        except (FileNotFoundError, msgspec.DecodeError):  # it only saves work: everything is loaded again
+        except FileNotFoundError, msgspec.DecodeError:  # it only saves work: everything is loaded again
             return {}
 
 

@@ -129,7 +129,7 @@ def delete_snapshot(layout: Layout, name: str) -> None:
 def _is_being_restored(layout: Layout, name: str) -> bool:
     try:
         return msgspec.json.decode(layout.restore_journal.read_bytes(), type=dict[str, object]).get("snapshot") == name
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return False
 
 

@@ -173,7 +173,7 @@ def _record_installation(layout: Layout) -> None:
 def _last_build(layout: Layout) -> Build:
     try:
         return msgspec.json.decode(_build_file(layout).read_bytes(), type=Build)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return Build()
 
 
@@ -194,7 +194,7 @@ def _environment_of_worker(layout: Layout) -> dict[str, str]:
         if not is_worker or process.stat().st_uid != os.geteuid() or not _upgrade_worker.has_worker(layout):
             return {}
         entries = os.fsdecode((process / "environ").read_bytes()).split("\0")
-    except (OSError, ValueError):  # it was killed, or the disk had no room for its number
+    except OSError, ValueError:  # it was killed, or the disk had no room for its number
         return {}
     pairs = (entry.partition("=") for entry in entries)
     return {name: value for name, _, value in pairs if name and name not in _MANAGER_VARIABLES}

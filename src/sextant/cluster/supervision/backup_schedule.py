@@ -167,7 +167,7 @@ def backup_metrics(layout: Layout) -> list[str]:
 def _last_success(layout: Layout) -> _Success | None:
     try:
         return msgspec.json.decode(_success_file(layout).read_bytes(), type=_Success)
-    except (OSError, msgspec.DecodeError):  # the next backup writes it anew
+    except OSError, msgspec.DecodeError:  # the next backup writes it anew
         return None
 
 
@@ -246,7 +246,7 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
         archive = directory / name.text(is_encrypted=bool(schedule.recipients))
         await _back_up(layout, archive, floor)
         await asyncio.to_thread(_require_same_disk, archive, listed, found)
-    except (SextantError, OSError):
+    except SextantError, OSError:
         await asyncio.to_thread(_release, directory, series)
         raise
     await asyncio.to_thread(_release, directory, series)

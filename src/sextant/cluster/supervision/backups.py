@@ -226,7 +226,7 @@ def _destination_of(layout: Layout, file: IO[bytes]) -> os.stat_result | None:
     """Return the status of the file in which the archive ends up, if that is known."""
     try:
         status = os.fstat(file.fileno())
-    except (io.UnsupportedOperation, AttributeError):  # a caller's own writer
+    except io.UnsupportedOperation, AttributeError:  # a caller's own writer
         return None
     link = destination_link(layout)
     is_transfer = link.exists() and any(os.path.samestat(status, fifo.stat()) for fifo in link.parent.glob("backup.*"))

@@ -19,7 +19,6 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
 from sextant.cluster.supervision.node_resources import has_pod_network
 from sextant.cluster.wiring.join import connected
-from sextant.foundation import _cancellation
 from sextant.foundation._periodic import every
 from sextant.foundation.errors import SextantError
 from sextant.wire.http.messages import TransportError
@@ -58,7 +57,7 @@ async def sync_disabled_parts(layout: Layout, client: RestClient) -> tuple[str, 
     """
     settings = load_settings(layout) or ClusterSettings()
     try:
-        async with _cancellation.timeout(_ANSWER_SECONDS):
+        async with asyncio.timeout(_ANSWER_SECONDS):
             record = await client.get(CONFIGMAPS, bundled.CONFIG_MAP, bundled.NAMESPACE)
         disabled = set((record.get("data") or {}).get(bundled.DISABLED_KEY, "").split())
         if (POD_NETWORK in disabled) != (POD_NETWORK in settings.disabled) and has_pod_network(layout):

@@ -17,7 +17,6 @@ from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision.readiness import check_api, check_further_node, wait_until
 from sextant.cluster.supervision.supervisor import ProcessSpec
 from sextant.cluster.systems import CONTROL_PLANE, NODE
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import find_program
@@ -53,7 +52,7 @@ def further_parts(layout: Layout, settings: ClusterSettings, parts: Sequence[Pro
 
 async def look_after_nodes(layout: Layout, settings: ClusterSettings, clock: Clock) -> None:
     """Delete the surplus nodes, and keep the rules of the link in place for as long as there are further nodes."""
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         for node in surplus_nodes(layout, settings) if CONTROL_PLANE not in settings.without else ():
             group.create_task(guard(node.process_name, partial(_delete, layout, node), clock, Backoff(1, 30), logger))
         if further_nodes(layout, settings):

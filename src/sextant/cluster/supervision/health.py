@@ -12,7 +12,6 @@ from sextant.cluster.supervision.process_status import Phase, load_states, missi
 from sextant.cluster.supervision.reserve import is_full
 from sextant.cluster.systems import NODE_LISTENERS
 from sextant.cluster.wiring.validity import validity_problem
-from sextant.foundation import _cancellation
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
@@ -33,7 +32,7 @@ async def examine(layout: Layout, settings: ClusterSettings) -> tuple[str, str]:
     if problem := _local_problem(layout):
         return problem, ""
     try:
-        async with _cancellation.timeout(ANSWER_SECONDS):
+        async with asyncio.timeout(ANSWER_SECONDS):
             await readiness.check_cluster(layout, settings, SystemClock().now() - STALE_SECONDS)
             if not settings.node:
                 return "", ""

@@ -21,7 +21,6 @@ from typing import NoReturn
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.forking import ForkedProcess, become, fork, show_as
 from sextant.foundation import exit_codes
-from sextant.foundation.deferred_methods import defer_dataclass_methods
 from sextant.foundation.syscalls import set_child_subreaper
 
 ZYGOTE_SECONDS = 60.0
@@ -143,7 +142,6 @@ def _adopt(zygote: subprocess.Popen[bytes], output: int) -> dict[str, int]:
 
 
 def _run_zygote(orders: Mapping[str, tuple[str, int]]) -> NoReturn:
-    defer_dataclass_methods()
     preload((*COMMON_MODULES, *SANDBOXED_MODULES))
     pids = {name: _fork_spare(name, Path(log_file), channel) for name, (log_file, channel) in orders.items()}
     print(f"\n{json.dumps(pids)}", flush=True)

@@ -63,7 +63,6 @@ from sextant.cluster.systems import (
     web_pages,
 )
 from sextant.foundation import exit_codes, logs
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._reporting import CommandError, report_progress, report_result, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -245,7 +244,7 @@ async def _run_parts(
     while spares:  # a restore has changed the systems
         await spares.popitem()[1].discard()
     log_files = [layout.supervisor_log, *(part.log_file for part in all_parts)]
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         chores = [
             group.create_task(_announce(layout, settings, has_started)),
             group.create_task(report_to_service_manager(layout, settings, notifier, has_started, clock)),
@@ -351,7 +350,7 @@ async def _etcd_answers(layout: Layout) -> bool:
 
     try:
         return await status_of(layout, LOOPBACK) is not None
-    except (SextantError, OSError):  # the question could not be asked, which is not etcd's fault
+    except SextantError, OSError:  # the question could not be asked, which is not etcd's fault
         return True
 
 
@@ -381,7 +380,7 @@ async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Superv
         if etcd.process is not None and etcd.process.returncode is None:
             etcd.process.terminate()
 
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         group.create_task(renew_certificates(layout, SystemClock(), restart))
         group.create_task(await_invitation(layout, SystemClock(), supervisor.request_pause, try_lock))
         group.create_task(watch_membership(layout, SystemClock(), supervisor.request_stop))
@@ -398,7 +397,7 @@ async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[P
     def pid_of(part: ProcessSpec) -> int:
         return part.process.pid if part.process is not None and part.process.returncode is None else 0
 
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         for system, part in zip(chosen(settings), parts, strict=True):
             if _is_to_be_confined(system):
                 group.create_task(Follower(system, layout, SystemClock()).run(partial(pid_of, part)))

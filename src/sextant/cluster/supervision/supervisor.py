@@ -21,8 +21,6 @@ from sextant.cluster.supervision.forking import ForkedProcess, own_command
 from sextant.cluster.supervision.notification import ReadySocket
 from sextant.cluster.supervision.prefork import Spare
 from sextant.cluster.supervision.process_status import HOPELESS_FAILURES, Phase, ProcessState, last_lines, save_states
-from sextant.foundation import _cancellation
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
@@ -202,7 +200,7 @@ class ProcessSpec:
         if is_stopped(self.process.pid):
             self.process.send_signal(signal.SIGCONT)
         try:
-            async with _cancellation.timeout(STOP_SECONDS):
+            async with asyncio.timeout(STOP_SECONDS):
                 await self.process.wait()
         except TimeoutError:
             logger.warning("%s did not stop within %.0f s and is killed", self.name, STOP_SECONDS)
@@ -241,7 +239,7 @@ class Supervisor:
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self.request_stop)
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 watchers: list[asyncio.Task[None]] = []
                 starter = group.create_task(self._start_in_order(group, watchers, on_ready))
                 group.create_task(self._keep_state_file())
@@ -255,7 +253,7 @@ class Supervisor:
                 self._note(part, phase=Phase.STOPPED, pid=0)
 
     async def _start_in_order(
-        self, group: TaskGroup, watchers: list[asyncio.Task[None]], on_ready: Callable[[], None]
+        self, group: asyncio.TaskGroup, watchers: list[asyncio.Task[None]], on_ready: Callable[[], None]
     ) -> None:
         started: set[str] = set()
 
@@ -281,7 +279,7 @@ class Supervisor:
             await served.wait()
         on_ready()
 
-    async def _keep_running(self, group: TaskGroup, part: ProcessSpec) -> None:
+    async def _keep_running(self, group: asyncio.TaskGroup, part: ProcessSpec) -> None:
         backoff, short_runs = Backoff(initial=0.5, maximum=30.0), 0
         while True:
             await self._wait_while_held(part)
@@ -327,7 +325,7 @@ class Supervisor:
         self._note(part, phase=Phase.STARTING, reason="", is_missing=False)
 
     async def _note_readiness(self, part: ProcessSpec) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             stall = group.create_task(self._note_stall(part))
             await part.wait_ready(self._clock.now())
             stall.cancel()

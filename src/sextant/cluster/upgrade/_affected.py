@@ -20,7 +20,6 @@ from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision import _deferred_check
 from sextant.cluster.supervision._object_warnings import unenforced_restrictions
 from sextant.cluster.wiring.remote import remote_endpoint
-from sextant.foundation import _cancellation
 from sextant.foundation._reporting import report_result, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
@@ -72,7 +71,7 @@ async def find_affected(client: RestClient, checks: Mapping[str, Check] | None =
     lines = []
     for subject, check in (checks or _FROM_0_1).items():
         try:
-            async with _cancellation.timeout(_ANSWER_SECONDS):
+            async with asyncio.timeout(_ANSWER_SECONDS):
                 lines += await check(client)
         except (SextantError, TransportError, OSError) as error:
             lines.append(f"{_NOT_CHECKED} {subject}: {one_sentence(error)}")

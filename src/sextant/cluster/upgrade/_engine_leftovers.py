@@ -17,7 +17,6 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision._upgrade_journal import Build
-from sextant.foundation import _cancellation
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
@@ -66,7 +65,7 @@ def stop_containers(layout: Layout) -> None:
         await call_engine(layout.docker_socket, "POST", f"/containers/{container.id}/stop")
 
     async def stop_all(containers: list[Container]) -> None:
-        async with _cancellation.timeout(_STOP_SECONDS):
+        async with asyncio.timeout(_STOP_SECONDS):
             outcomes = await asyncio.gather(*map(stop, containers), return_exceptions=True)
         for error in filter(None, outcomes):  # only now, since leaving early would cancel the other stops
             raise error
@@ -89,7 +88,7 @@ def remove_facades(layout: Layout) -> None:
     async def withhold() -> None:
         async with (
             connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-upgrade") as client,
-            _cancellation.timeout(_ANSWER_SECONDS),
+            asyncio.timeout(_ANSWER_SECONDS),
         ):
             await withhold_facades(client)
 

@@ -11,7 +11,6 @@ from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CONFIGMAPS, INGRESSES
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
-from sextant.foundation import _cancellation
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
@@ -41,7 +40,7 @@ def lost_protections(layout: Layout, settings: ClusterSettings) -> list[str]:
 async def _of_objects(layout: Layout) -> list[str]:
     client = connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-upgrade")
     try:
-        async with _cancellation.timeout(_ANSWER_SECONDS):
+        async with asyncio.timeout(_ANSWER_SECONDS):
             ingresses = await client.list(INGRESSES)
             config_maps = await client.list(CONFIGMAPS, "kube-system")
     finally:

@@ -57,7 +57,7 @@ def _input_pipe(process: _Process) -> str:
     """Return the name of the pipe that is the process's standard input, or "" if none is known."""
     try:
         target = str(Path(f"/proc/{process.pid}/fd/0").readlink())
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is another user's
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # it has ended, or is another user's
         return ""
     return target if target.startswith("pipe:") else ""
 

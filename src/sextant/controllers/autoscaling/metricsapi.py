@@ -16,7 +16,6 @@ from sextant.client.rest import RestClient
 from sextant.controllers import conditions
 from sextant.controllers.autoscaling.usage import ContainerKey, Counters, Usage, read_counters, usage_between
 from sextant.extension import ApiGroup, Mounted, Object, can_mount
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -114,7 +113,7 @@ class UsageCollector:
             self._counters, self._read_at = after, self._clock.monotonic()
 
     async def _read_all(self, nodes: Collection[str]) -> dict[str, dict[ContainerKey, Counters]]:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             reading = {node: group.create_task(self._read(node)) for node in nodes}
         return {node: task.result() for node, task in reading.items()}
 

@@ -15,7 +15,6 @@ from sextant.controllers.context import ControllerContext
 from sextant.controllers.garbage.decisions import OwnerState, judge
 from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Graph, Node, PendingWork, is_foreign
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import polling
 from sextant.foundation.errors import SextantError
@@ -52,7 +51,7 @@ class GarbageCollector:
 
     async def run(self) -> None:
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 group.create_task(self._sync_monitors(), name="garbage.monitors")
                 for runner in (self._deleting, self._orphaning):
                     group.create_task(runner.run(), name=runner.name)

@@ -24,7 +24,6 @@ from sextant.controllers.job.perindex import IndexFailures
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import CONTROLLER_INDEX
 from sextant.controllers.podcontrol import PodControl
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 
 Pods = list[JSONObject]
@@ -69,7 +68,7 @@ class JobController:
         self._orphans.watch(pod_informer, when=lambda _old, new: new is not None and _is_tracked_orphan(new))
 
     async def run(self) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self.runner.run(), name="job.runner")
             group.create_task(self._orphans.run(), name="job.orphans")
 

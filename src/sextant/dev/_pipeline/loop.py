@@ -31,7 +31,6 @@ from sextant.dev.filesync.own_writes import OwnWrites
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import UnreachableError
 from sextant.foundation import inotify
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -162,7 +161,7 @@ class WatchLoop:
             self._progress(f"note: what {name} writes from now on reaches the folder with the next dev or compose down")
 
     async def _watch(self) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_pods(LogFollower(self._pipeline.client, group, self._output)))
             self._seen = await asyncio.to_thread(self._scan)
             with inotify.notifications(self._wake.set) as watch_folder:
@@ -401,7 +400,7 @@ class WatchLoop:
         artifact = await self._pipeline.prepare(source)
         try:
             plan = await asyncio.to_thread(plan_image_update, edits.artifact.image, artifact.image)
-        except (FileNotFoundError, NotFoundError):  # the build cache has been pruned
+        except FileNotFoundError, NotFoundError:  # the build cache has been pruned
             return False
         # A file that was synced before, and is the same in both images, would keep its edit.
         synced = {

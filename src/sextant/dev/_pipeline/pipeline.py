@@ -184,7 +184,7 @@ class Pipeline(ProjectPipeline):
         await hooks.find_installed(self.target.namespace, has_worked=not attempt.is_retry)
         try:
             await self._instrumenter.deploy(release, lambda: self._deploy(attempt), is_new_run=attempt.is_new_run)
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             if attempt.has_good_version:
                 is_whole = await self._deployer.roll_back(release.applied)
                 if any(change.before and pod_template(change.obj) for change in release.applied):

@@ -62,7 +62,7 @@ class ToolImages:
         async with self.access.open(parse_reference(f"{self.registry}/sextant/{kind}:{tag}")) as repository:
             try:
                 top = None if self.rebuilds else await repository.resolve()
-            except (NotFoundError, PermissionDeniedError):  # some registries deny what does not exist yet
+            except NotFoundError, PermissionDeniedError:  # some registries deny what does not exist yet
                 top = None
             if top is None or str(repository.reference.with_digest(top.digest)) != built:
                 self.progress(f"building {repository.reference} from this machine's programs")

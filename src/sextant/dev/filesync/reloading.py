@@ -154,7 +154,7 @@ class _CommandReader:
         words = [word for word in arguments if word not in ("run", "run-script", "--", "--silent", "-s")]
         try:
             script = json.loads(self._read("package.json"))["scripts"][words[0]]
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             return ""
         return f"{script} {shlex.join(words[1:])}"
 

@@ -172,6 +172,6 @@ def _compiles(source: bytes) -> bool:
     with warnings.catch_warnings(action="ignore"):
         try:
             compile(source, "", "exec", dont_inherit=True)
-        except (SyntaxError, ValueError, RecursionError):
+        except SyntaxError, ValueError, RecursionError:
             return False
     return True

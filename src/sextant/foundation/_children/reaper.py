@@ -125,7 +125,7 @@ def _kill_all(group: int | None) -> None:
 def _send(target: int, number: int) -> bool:
     try:
         os.kill(target, number)
-    except (ProcessLookupError, PermissionError):  # it has exited, or it runs under sudo
+    except ProcessLookupError, PermissionError:  # it has exited, or it runs under sudo
         return False
     return True
 
@@ -146,7 +146,7 @@ def _ps(*options: str) -> list[list[bytes]]:
     """Return the ID of each process, followed by the words that ``options`` select. Empty if ``ps`` fails."""
     try:
         table = subprocess.run(["/bin/ps", "-A", "-o", "pid=", *options], capture_output=True, check=True).stdout  # noqa: S603
-    except (OSError, subprocess.CalledProcessError):  # as in a sandbox; the command's group is killed all the same
+    except OSError, subprocess.CalledProcessError:  # as in a sandbox; the command's group is killed all the same
         return []
     return [row for row in map(bytes.split, table.splitlines()) if row and row[0].isdigit()]
 

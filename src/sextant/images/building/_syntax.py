@@ -69,6 +69,6 @@ def json_form(arguments: str) -> list[str]:
     """Parse an instruction's exec form, ``["a", "b"]``; return an empty list for the shell form."""
     try:
         words = json.loads(arguments) if arguments.startswith("[") else []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return words if all(isinstance(word, str) for word in words) else []

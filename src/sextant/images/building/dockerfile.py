@@ -650,7 +650,7 @@ def _below(source: str, name: str) -> str | None:
     """Return the path of ``name`` relative to the COPY source pattern; "" if it is the source, None if outside it."""
     patterns, parts = [part for part in source.split("/") if part not in ("", ".")], name.split("/")
     patterns = [pattern.replace("[^", "[!") for pattern in patterns]
-    if len(patterns) > len(parts) or not all(map(fnmatch.fnmatchcase, parts, patterns)):
+    if len(patterns) > len(parts) or not all(map(fnmatch.fnmatchcase, parts, patterns, strict=False)):
         return None
     return "/".join(parts[len(patterns) :])
 

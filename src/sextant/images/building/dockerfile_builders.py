@@ -329,7 +329,7 @@ class _Buildah:
             image = await buildah.build(
                 request.dockerfile, request.context, request.work, needs_copy=request.is_below_a_root
             )
-        except (BuildError, InvalidArgumentError):  # a step is not cached, or is not for buildah
+        except BuildError, InvalidArgumentError:  # a step is not cached, or is not for buildah
             return None
         return image if image.top.digest in known else None
 

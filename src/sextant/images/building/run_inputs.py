@@ -48,7 +48,7 @@ def compiles_on_install(folder: Path) -> bool:
     try:
         scripts = json.loads(file.read_bytes())["scripts"] if file.is_file() else {}
         hooks = ";".join(scripts.get(name, "") for name in INSTALL_HOOKS)
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):  # none that could run
+    except OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError:  # none that could run
         return False
     commands = filter(None, map(str.strip, re.split(r"[&|;\n]", hooks)))
     return not all(map(_HOOK_WITHOUT_SOURCES.fullmatch, commands))

@@ -31,7 +31,7 @@ class NodeRepository:
     def read_manifest(self, target: str) -> tuple[Descriptor, bytes]:
         try:
             data = self._path(self._manifests[target]).read_bytes()
-        except (KeyError, FileNotFoundError):
+        except KeyError, FileNotFoundError:
             raise ProtocolError(404, "MANIFEST_UNKNOWN", f"manifest unknown: {self.name} has no {target!r}") from None
         return Descriptor.of(parse_manifest(data).media_type, data), data
 

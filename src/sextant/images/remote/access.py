@@ -148,7 +148,7 @@ def _user_config() -> tuple[bytes, str]:
     file = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     try:
         data = file.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         data = b""
     except OSError as problem:
         logger.warning("the logins in %s are not used: %s", file, problem.strerror)

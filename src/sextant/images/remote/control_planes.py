@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock, timeout
 from sextant.images.errors import CodedError, NotFoundError
 from sextant.images.oci.manifest import ACCEPT
@@ -70,7 +69,7 @@ class ControlPlanes:
             except (CodedError, TransportError) as problem:
                 misses[host.host] = str(problem)
 
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             pending = {group.create_task(ask(host), name=f"ask {host.host}") for host in hosts}
             while pending and not pushed:
                 _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
@@ -98,7 +97,7 @@ class ControlPlanes:
 async def _is_local(reference: Reference, login: Credentials, clock: Clock) -> bool:
     try:
         await _push_time(default_host(reference.host, plain_http=True), reference, login, clock)
-    except (CodedError, TransportError):  # the pull reports it, unless a control plane has the image
+    except CodedError, TransportError:  # the pull reports it, unless a control plane has the image
         return False
     return True
 

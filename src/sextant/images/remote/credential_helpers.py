@@ -42,7 +42,7 @@ async def ask_helper(name: str, host: str) -> Credentials | None:
         problem = "it is not on PATH"
     except OSError as error:
         problem = str(error)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         problem = "its answer is not a JSON object with Username and Secret"
     logger.warning("the credential helper %s gave no login for %s: %s", program, host, problem)
     return None

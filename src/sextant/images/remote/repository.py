@@ -162,7 +162,7 @@ class Repository:
         async def upload(registry: Registry) -> None:
             try:
                 await self._ask(registry, "HEAD", f"/blobs/{descriptor.digest}", is_push=True)
-            except (NotFoundError, PermissionDeniedError):  # the right to push need not include that to look
+            except NotFoundError, PermissionDeniedError:  # the right to push need not include that to look
                 await self._upload(registry, descriptor, io.BytesIO(source) if isinstance(source, bytes) else source)
 
         await self._first(PUSH, upload)

@@ -178,7 +178,7 @@ def _claims(authorization: str) -> JSONObject:
     """Return the unverified claims of a bearer token, or none if it is not a JWT."""
     try:
         claims = msgspec.json.decode(base64.urlsafe_b64decode(authorization.split(".")[1] + "=="), type=dict[str, Any])
-    except (IndexError, ValueError, msgspec.DecodeError):
+    except IndexError, ValueError, msgspec.DecodeError:
         return {}
     return claims | {key: claims[key].split() for key in ("scope", "permission") if isinstance(claims.get(key), str)}
 

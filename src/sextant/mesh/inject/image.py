@@ -60,7 +60,7 @@ def proxy_tag() -> str:
     """Return the proxy image's tag. It follows the content, so that nodes pull again after Envoy has changed."""
     try:
         return f"{__version__}-{files_fingerprint(_proxy_files(), orjson.dumps(CONFIG))}"
-    except (ImageError, OSError):  # a pull reports the cause
+    except ImageError, OSError:  # a pull reports the cause
         return __version__
 
 

@@ -13,7 +13,6 @@ from sextant.client.discovery import Discovery
 from sextant.client.lookup import ensure
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.classes import CONTROLLER, DEFAULT_CLASS
@@ -67,7 +66,7 @@ async def follow_definitions(client: RestClient, changed: Callable[[], Awaitable
         client, CUSTOMRESOURCEDEFINITIONS, selection=Selection(metadata_only=True), transform=bare
     )
     informer.add_handler(EventHandler(note, note, lambda deleted: note(last_state(deleted))))
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(informer.run())
         while True:
             await is_changed.wait()

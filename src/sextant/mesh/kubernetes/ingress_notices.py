@@ -133,7 +133,7 @@ def _validity(world: World, namespace: str, name: str) -> tuple[float, frozenset
     try:
         alternatives = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         names = alternatives.get_values_for_type(x509.DNSName)
-    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+    except x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError:
         names = []
     return certificate.not_valid_after_utc.timestamp(), frozenset(map(str.lower, names))
 

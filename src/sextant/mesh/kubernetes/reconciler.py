@@ -14,7 +14,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICEACCOUNTS, SERVICES
 from sextant.client.rest import RestClient
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
@@ -123,7 +122,7 @@ class Reconciler:
 
     async def run(self) -> None:
         """Run the trust bundle, deployment and status loops concurrently."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._trust.run(self._publish_all))
             tasks.create_task(self._deployments.run(self._deploy_all))
             tasks.create_task(self._status.run(self._write_all))

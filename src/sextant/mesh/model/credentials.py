@@ -17,7 +17,7 @@ def key_pair(world: World, namespace: str, name: str) -> tuple[str, str] | None:
     try:
         private = load_pem_private_key(key.encode(), None, unsafe_skip_rsa_key_validation=True)
         is_pair = x509.load_pem_x509_certificates(chain.encode())[0].public_key() == private.public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None
     return (chain, key) if is_pair else None
 

@@ -60,8 +60,8 @@ class HistogramTable:
         numbers: list[float] = []
         for histogram in histograms:
             numbers += histogram.count, histogram.sum, histogram.zero_count
-            numbers += map(histogram.positive.get, positive, zeros)
-            numbers += map(histogram.negative.get, negative, zeros)
+            numbers += map(histogram.positive.get, positive, zeros, strict=False)
+            numbers += map(histogram.negative.get, negative, zeros, strict=False)
         matrix = np.array(numbers, np.float64).reshape(len(histograms), -1)
         hints = np.frombuffer(bytes(histogram.reset_hint for histogram in histograms), np.uint8)
         return cls(BucketSchema.of(histograms[0]), positive, negative, matrix, hints)

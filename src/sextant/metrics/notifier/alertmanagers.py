@@ -5,7 +5,6 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.registry import Registry
@@ -73,7 +72,7 @@ class AlertmanagerSet:
         await self._finder.stop()
         await self._tasks.cancel()
         try:
-            async with _cancellation.timeout(drain_seconds):
+            async with asyncio.timeout(drain_seconds):
                 await asyncio.gather(*(queue.drain() for queue in self.queues.values()))
         except TimeoutError:
             left = sum(map(len, self.queues.values()))

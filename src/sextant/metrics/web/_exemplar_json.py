@@ -25,6 +25,6 @@ def exemplar_documents(found: Iterable[tuple[Labels, list[bytes]]]) -> list[JSON
     documents = []
     for series, packed in found:
         label_sets, values, times = exemplar_columns(packed)
-        exemplars = list(map(_Exemplar, label_sets, value_texts(np.array(values)), map(timestamp, times)))
+        exemplars = list(map(_Exemplar, label_sets, value_texts(np.array(values)), map(timestamp, times), strict=False))
         documents.append({"seriesLabels": dict(series), "exemplars": orjson.Fragment(msgspec.json.encode(exemplars))})
     return documents

@@ -23,7 +23,7 @@ def explain(expr: Expr, evaluate: Callable[[Expr], Result], clock: Clock) -> JSO
     node: JSONObject = {"expr": str(expr), "type": value_type(expr).documented}
     try:
         result = evaluate(expr)
-    except (QueryTimeoutError, QueryCanceledError):
+    except QueryTimeoutError, QueryCanceledError:
         raise
     except QueryError as error:
         node["error"] = str(error)

@@ -40,7 +40,7 @@ def jaro_winkler(term: str, text: str, threshold: float) -> float | None:
     if not threshold:
         return None
     similarity = _jaro(*sorted((term, text), key=len))
-    prefix = sum(takewhile(bool, map(str.__eq__, term[:4], text)))
+    prefix = sum(takewhile(bool, map(str.__eq__, term[:4], text, strict=False)))
     score = similarity + prefix * 0.1 * (1 - similarity)
     return score if score >= threshold else None
 

@@ -47,7 +47,7 @@ class LightQueries:
 
         try:
             found = work(replace(limits, is_canceled=stop_if_heavy))
-        except (_TooHeavyError, NotCachedError):
+        except _TooHeavyError, NotCachedError:
             self._is_light.put(key, False, 1)
             return None
         if timer.has_used(LIGHT_SECONDS):

@@ -34,7 +34,7 @@ def read_addresses(message: bytes) -> AddressReply | None:
             offset += _FIXED.size + length
             if kind == asked:
                 found.append(message[offset - length : offset])
-    except (DNSFormatError, IndexError, struct.error):
+    except DNSFormatError, IndexError, struct.error:
         return None
     addresses = [".".join(map(str, data)) for data in found if len(data) == 4]
     return AddressReply(name, asked, bool(found or flags & _IS_TRUNCATED), addresses)

@@ -6,7 +6,6 @@ import random
 import socket
 from collections.abc import Callable, Sequence
 
-from sextant.foundation import _cancellation
 from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
 from sextant.node.dns.resolvconf import STUB
@@ -95,7 +94,7 @@ class Forwarder:
             self._start_check(upstream, over_tcp=over_tcp)
         for upstream in [*upstreams, *upstreams][: max(len(upstreams), MIN_ATTEMPTS)]:
             try:
-                async with _cancellation.timeout(FORWARD_SECONDS):
+                async with asyncio.timeout(FORWARD_SECONDS):
                     reply = await self._exchange(upstream, data, query, over_tcp=over_tcp)
             except _NO_ANSWER as error:
                 logger.info("resolver %s did not answer for %s: %s", upstream, query.name, repr(error))
@@ -115,7 +114,7 @@ class Forwarder:
         data = bytearray(dns.build_query("", dns.NS))
         data[2] = 0  # the flag RD
         try:
-            async with _cancellation.timeout(_HEALTH_CHECK_SECONDS):
+            async with asyncio.timeout(_HEALTH_CHECK_SECONDS):
                 await self._exchange(upstream, bytes(data), dns.parse_query(bytes(data)), over_tcp=over_tcp)
         except _NO_ANSWER:
             self._down.add(upstream)

@@ -194,7 +194,7 @@ def limit_ttls(reply: bytes, seconds: int) -> bytes:
             if kind != OPT:  # whose TTL holds flags
                 _FIXED.pack_into(limited, offset, kind, record_class, min(ttl, seconds), length)
             offset += _FIXED.size + length
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         return reply
     return bytes(limited)
 

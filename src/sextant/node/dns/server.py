@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from pathlib import Path
 from typing import cast
 
-from sextant.foundation import _cancellation
 from sextant.foundation.component import Host
 from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
@@ -124,7 +123,7 @@ class DNSServer:
         self._connections += 1
         try:
             await self._answer_stream(reader, writer)
-        except (OSError, TimeoutError, asyncio.IncompleteReadError):
+        except OSError, TimeoutError, asyncio.IncompleteReadError:
             return
         finally:
             self._connections -= 1
@@ -133,7 +132,7 @@ class DNSServer:
     async def _answer_stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve DNS over TCP until the client closes, idles too long or sends an invalid message."""
         while True:
-            async with _cancellation.timeout(TCP_IDLE_SECONDS):
+            async with asyncio.timeout(TCP_IDLE_SECONDS):
                 size = int.from_bytes(await reader.readexactly(2), "big")
                 data = await reader.readexactly(size)
             query = _parse(data)
@@ -142,7 +141,7 @@ class DNSServer:
             response = self._reply(data, query, over_tcp=True)
             reply = response if isinstance(response, bytes) else await response()
             writer.write(len(reply).to_bytes(2, "big") + reply)
-            async with _cancellation.timeout(TCP_IDLE_SECONDS):
+            async with asyncio.timeout(TCP_IDLE_SECONDS):
                 await writer.drain()
             # Pipelined queries are already buffered, so nothing above need have yielded.
             await asyncio.sleep(0)  # noqa: TID251 - yields to the loop, waits for no time

@@ -3,12 +3,12 @@
 The runtime is contacted first, so that a client with an unsupported protocol is rejected and can fall back.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
 from sextant.cri import spdy_transports
-from sextant.foundation._cancellation import TaskGroup
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import (
@@ -115,7 +115,7 @@ async def _splice(near: spdy_transports.SpdyTransport, far: spdy_transports.Spdy
         finally:
             await target.close()
 
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         group.create_task(copy(near, far))
         group.create_task(copy(far, near))
 
@@ -127,7 +127,7 @@ async def pump(
 
     ``to_right`` and ``to_left`` convert each message for that side; a message converted to None is dropped.
     """
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         group.create_task(_one_way(left, right, to_right))
         group.create_task(_one_way(right, left, to_left))
 

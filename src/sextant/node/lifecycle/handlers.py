@@ -3,6 +3,7 @@
 Upstream counterpart: ``k8s.io/kubernetes/pkg/probe``.
 """
 
+import asyncio
 import contextlib
 import re
 import ssl
@@ -12,7 +13,6 @@ from functools import cache, lru_cache
 from urllib.parse import quote, urljoin, urlsplit
 
 from sextant.api._versions.release import NEWEST
-from sextant.foundation import _cancellation
 from sextant.foundation.jsonio import JSONMapping
 from sextant.wire.dialer import open_stream
 from sextant.wire.grpc import GrpcChannel, GrpcError
@@ -221,7 +221,7 @@ def _request(url: str, named: str, *headers: tuple[str, str]) -> tuple[Origin, b
 async def _connect(origin: Origin) -> ClientConnection:
     context = _unverified_context() if origin.is_tls else None
     try:
-        async with _cancellation.timeout(_LIKE_GO.connect_seconds):
+        async with asyncio.timeout(_LIKE_GO.connect_seconds):
             return await dial(origin, context, None, lambda: ClientConnection(_LIKE_GO, lambda _: None))
     except OSError as error:
         reason = "timed out" if isinstance(error, TimeoutError) else str(error) or type(error).__name__

@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.tasks import TaskSet
@@ -42,7 +41,7 @@ async def run_hook(
         return f"command exited with {code}: {output.decode(errors='replace').strip()}" if code else ""
 
     try:
-        async with _cancellation.timeout(seconds):
+        async with asyncio.timeout(seconds):
             if "httpGet" not in hook:
                 return await attempt(hook, container, address, command)
             await http_hook(hook["httpGet"], container, address)

@@ -14,7 +14,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from sextant.api.docker_annotations import PROBE_UNTIL_READY, UNHEALTHY_AFTER, annotation, seconds_in
-from sextant.foundation import _cancellation
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONMapping
@@ -294,7 +293,7 @@ async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
         else:
             scope.reschedule(0)
 
-    async with _cancellation.timeout(None) as scope:
+    async with asyncio.timeout(None) as scope:
         timer = loop.call_soon(step, TIMEOUT_STEPS)
         try:
             yield

@@ -5,6 +5,7 @@ so the next start can report the exit status. Upstream counterparts: kubelet's `
 specs from container annotations.
 """
 
+import asyncio
 import logging
 import os
 from collections.abc import Callable, Iterable, Mapping
@@ -13,7 +14,6 @@ from typing import Any, Literal
 
 import orjson
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import (
@@ -57,7 +57,7 @@ async def end_pods(
             raise
     pods = restored_pods(await cri.sandboxes(), await cri.containers(), longest)
     services = _ShutdownServices(cri, clock, tell)
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         endings = [group.create_task(_end(pod, services), name=f"end {pod['metadata']['name']}") for pod in pods]
     for ending in endings:
         if (error_of_pod := ending.result()) is not None:

@@ -9,7 +9,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Literal, Protocol
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import flatten
 from sextant.foundation.jsonio import JSONObject
@@ -151,7 +150,7 @@ class PodTerminator:
 async def _together(calls: list[Callable[[], Awaitable[None]]]) -> None:
     """Run the calls concurrently. The first failure cancels the rest and is raised."""
     try:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for call in calls:
                 group.create_task(_call(call))
     except BaseExceptionGroup as errors:

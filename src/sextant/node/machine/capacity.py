@@ -133,7 +133,7 @@ class NodeCapacity:
 
 
 def _tighter(machine: Observation, group: Observation | None) -> Observation:
-    return Observation(*map(min, machine, group)) if group else machine
+    return Observation(*map(min, machine, group, strict=False)) if group else machine
 
 
 def _file_system(name: str, directory: Path) -> dict[str, Observation]:

@@ -13,7 +13,6 @@ from collections.abc import Callable
 from urllib.parse import unquote_to_bytes
 
 from sextant.api.hostports import LOOPBACK, POLICY_NAME, POLICY_NAMESPACE
-from sextant.foundation._cancellation import TaskGroup
 from sextant.node.net._registry_gate import TLS_HANDSHAKE, deny
 from sextant.node.net.forwarder import CHUNK, MAX_CONNECTIONS, PortForwarder, SocketMaker, copy_stream, local_socket
 
@@ -41,7 +40,7 @@ class LentPortForwarder(PortForwarder):
         self, reader: StreamReader, writer: StreamWriter, far_reader: StreamReader, far_writer: StreamWriter
     ) -> None:
         admitted = asyncio.Event()
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             answering = group.create_task(_copy_answers(far_reader, writer, admitted))
             opening = await _read_opening(reader)
             if _may_be_for_registry(opening):

@@ -10,7 +10,6 @@ import socket
 from collections import Counter
 from collections.abc import Callable, Coroutine
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.component import Host
 from sextant.wire._lent_ports import is_lendable, mark_as_own
 
@@ -165,7 +164,7 @@ class PortForwarder:
         far_reader: asyncio.StreamReader,
         far_writer: asyncio.StreamWriter,
     ) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(
                 self._relay(reader, writer, far_writer) if self._relay else copy_stream(reader, far_writer)
             )

@@ -15,7 +15,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from sextant.foundation import _cancellation
 from sextant.foundation.programs import ProgramError
 from sextant.foundation.syscalls import CLONE_NEWNET, unshare
 from sextant.node.dns import message as dns
@@ -140,7 +139,7 @@ async def _retried(attempt: Callable[[], Awaitable[None]], timeouts: Sequence[fl
     error = ""
     for seconds in timeouts:
         try:
-            async with _cancellation.timeout(seconds):
+            async with asyncio.timeout(seconds):
                 await attempt()
         except OSError as failure:
             error = os.strerror(failure.errno) if failure.errno else "timed out"

@@ -57,7 +57,7 @@ def _matching(image: str, entries: Iterable[tuple[str, Mapping[str, Any]]]) -> l
         if is_below and (_matches(known, host) or (known in _HUB_NAMES and host in _HUB_NAMES)):
             try:
                 found.append((len(prefix), _auth(entry, known)))
-            except (ValueError, TypeError, AttributeError):
+            except ValueError, TypeError, AttributeError:
                 continue  # a malformed entry does not spoil the others
     found.sort(key=lambda one: -one[0])
     return [auth for _, auth in found]
@@ -67,7 +67,7 @@ def _matches(pattern: str, host: str) -> bool:
     """Whether a wildcard pattern matches the host, including its port."""
     (name, _, port), (own, _, own_port) = pattern.lower().partition(":"), host.lower().partition(":")
     labels, parts = name.split("."), own.split(".")
-    return port == own_port and len(labels) == len(parts) and all(map(fnmatchcase, parts, labels))
+    return port == own_port and len(labels) == len(parts) and all(map(fnmatchcase, parts, labels, strict=False))
 
 
 def _entries(secrets: Iterable[JSONObject]) -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -79,7 +79,7 @@ def _entries(secrets: Iterable[JSONObject]) -> Iterator[tuple[str, Mapping[str, 
                 yield from (orjson.loads(base64.b64decode(data[".dockerconfigjson"])).get("auths") or {}).items()
             elif ".dockercfg" in data:
                 yield from orjson.loads(base64.b64decode(data[".dockercfg"])).items()
-        except (binascii.Error, orjson.JSONDecodeError, AttributeError):
+        except binascii.Error, orjson.JSONDecodeError, AttributeError:
             continue
 
 

@@ -11,7 +11,6 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.events import EventRecorder
 from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._inventory import InventoryError
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -57,7 +56,7 @@ class VolumeReclaimer:
         return True
 
     async def run(self) -> None:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self._informer.run())
             group.create_task(self._runner.run())
             if self._provisioned:

@@ -41,7 +41,7 @@ class RenderingCache:
                 return None
             sealed = path.read_bytes()
             return cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], None)
-        except (OSError, InvalidTag, ValueError):  # it is rendered anew, and replaced
+        except OSError, InvalidTag, ValueError:  # it is rendered anew, and replaced
             return None
 
     def put(self, inputs: str, rendering: bytes) -> None:

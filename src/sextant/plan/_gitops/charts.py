@@ -99,7 +99,7 @@ def _self_contained(text: bytes) -> bytes | None:
     try:
         schema = orjson.loads(text)
         orjson.dumps(schema)  # which has a lower limit of depth
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+    except orjson.JSONDecodeError, orjson.JSONEncodeError:
         return None
     pending = [schema]
     while pending:

@@ -32,7 +32,7 @@ def are_unchanged(impact: Impact) -> bool:
         try:
             if edit.is_workload and _asks_more(edit, impact):
                 return False
-        except (LookupError, TypeError, AttributeError, ValueError):  # the API server names the fault
+        except LookupError, TypeError, AttributeError, ValueError:  # the API server names the fault
             return False
     return True
 

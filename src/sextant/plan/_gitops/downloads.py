@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import unquote, urlencode, urljoin, urlsplit
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import SystemClock
 from sextant.images.errors import ImageError
 from sextant.images.remote.auth import parse_challenges, read_all
@@ -125,7 +124,7 @@ class Downloads:
     async def get(self, url: str, accept: str = "*/*", repository: str = "") -> Reply:
         """Request a URL. For an OCI ``repository``, get the anonymous token that its registry asks for."""
         try:
-            async with self._requests, _cancellation.timeout(DEADLINE_SECONDS):
+            async with self._requests, asyncio.timeout(DEADLINE_SECONDS):
                 reply = await self._follow(url, accept, self._tokens.get(repository, ""))
                 if reply.status == 401 and repository:
                     self._tokens[repository] = await self._anonymous_token(reply)

@@ -62,7 +62,7 @@ def inside(tree: Path, base: Path, name: str) -> Path:
         raise UnavailableError(f"{name} leads outside the repository")
     try:
         real = _real(base / name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise RenderError(f"{name!r:.200} is not a usable path") from None
     if not real.is_relative_to(tree) or any(part.lower() == ".git" for part in real.relative_to(tree).parts):
         raise UnavailableError(f"{name} leads outside the repository")
@@ -77,7 +77,7 @@ def _real(path: Path) -> Path:
         return path.resolve(strict=True)
     except RuntimeError as error:
         raise OSError("a loop of links") from error
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         # A lenient resolution stops at a loop of links, and may leave a later link in its result.
         guess = Path(os.path.realpath(path))
         return guess.resolve(strict=True) if guess.exists() else guess

@@ -39,7 +39,7 @@ def declarations(name: str, data: bytes) -> Declarations:
         return Declarations([], b"")
     try:
         documents = [(text, value) for text, value, _ in files.split_documents(data, name) if value is not None]
-    except (RenderError, UnavailableError):
+    except RenderError, UnavailableError:
         return Declarations([], data)
     owners, rest = [], []
     for text, value in documents:

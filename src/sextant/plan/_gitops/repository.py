@@ -67,7 +67,7 @@ class Repository:
         async def export() -> Path | None:
             try:
                 return await self._sources.export(self._checkout, revision)
-            except (PlanError, UnavailableError):
+            except PlanError, UnavailableError:
                 return None
 
         return await self._sources.tools.once(("own revision", revision), export)

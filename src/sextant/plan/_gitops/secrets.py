@@ -48,7 +48,7 @@ def nested_values(secret: JSONObject) -> Iterator[str]:
     for key, value in _section(as_stored(secret, None), "data").items():
         try:
             document = files.mapping((_decoded(value) or "").encode(), key)
-        except (RenderError, UnavailableError):
+        except RenderError, UnavailableError:
             continue  # then no chart gets it as a file of values
         yield from (text for _, text in flattened(document))
 

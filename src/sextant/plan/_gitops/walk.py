@@ -6,6 +6,7 @@ When all wait, they go on with what the cluster has. If that proves wrong, since
 is repeated with that knowledge. So it is if a unit renders an owner of the entry folder in another form.
 """
 
+import asyncio
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, cached_property
@@ -14,7 +15,6 @@ from pathlib import Path
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops.footprint import Footprint, Footprints
 from sextant.plan._gitops.kinds import Kinds, defined_by
@@ -214,7 +214,7 @@ class _Walk:
         ready = [self.outcomes.setdefault(ObjectRef.of(entry), Outcome(entry, self.walker.footprints(self.root)))]
         while ready:
             try:
-                async with TaskGroup() as group:
+                async with asyncio.TaskGroup() as group:
                     for outcome in ready:
                         group.create_task(self.resolve(outcome, may_wait=True))
             except ExceptionGroup as errors:

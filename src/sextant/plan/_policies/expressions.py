@@ -75,7 +75,7 @@ class Validations:
             return fallback
         try:
             return evaluate_message(self._policy.program(wording), values, budget) or fallback
-        except (CompileError, UndecidedError):
+        except CompileError, UndecidedError:
             return fallback
 
     def _values(

@@ -70,6 +70,6 @@ def _loaders(executable: Path) -> list[str]:
                 if kind == _PT_INTERP:
                     file.seek(offset)
                     return [os.fsdecode(file.read(size).rstrip(b"\0"))]
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return []  # if it cannot start either, the sandbox reports that
     return []

@@ -84,7 +84,7 @@ def _losses(streams: Mapping[str, str]) -> Iterator[tuple[_Loss, str]]:
         try:
             document = yamlio.load(text, duplicates)
             root = yaml.compose(text, Loader=yaml.CSafeLoader) if duplicates else None
-        except (yamlio.YAMLError, yaml.YAMLError):
+        except yamlio.YAMLError, yaml.YAMLError:
             continue  # such as concatenated JSON, or a redefined anchor; the program itself refuses what is invalid
         if not (ref := _named(document)):
             continue

@@ -27,7 +27,6 @@ from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.plan import _gaps
@@ -119,7 +118,7 @@ class Front:
                 self.abort(error)
                 return programs.Exit(1, "")
 
-        async with running({"plan.front": server}), TaskGroup() as group:
+        async with running({"plan.front": server}), asyncio.TaskGroup() as group:
             url = f"https://127.0.0.1:{server.addresses[0][1]}"
             config = single_user(url, ADMIN, pki.ca_bundle(), user.certificate.read_bytes(), user.key.read_bytes())
             config.contexts[config.current_context]["namespace"] = self.namespace

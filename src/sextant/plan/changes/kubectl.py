@@ -182,6 +182,6 @@ def _parse(name: str, content: bytes) -> list[Manifest]:
     except ManifestError as error:
         try:
             documents = [yamlio.load(text, duplicates=[]) for text in re.split(r"(?m)^(?=---\s)", decode(content))]
-        except (yamlio.YAMLError, UnicodeDecodeError):
+        except yamlio.YAMLError, UnicodeDecodeError:
             raise error from None
     return list(parse_manifests(name, b"\n".join(map(orjson.dumps, documents))))

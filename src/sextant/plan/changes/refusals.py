@@ -115,7 +115,7 @@ def _is_contained(sent: object, stored: object) -> bool:
     if isinstance(sent, dict) and isinstance(stored, dict):
         return all(_is_contained(value, stored.get(key)) for key, value in sent.items())
     if isinstance(sent, list) and isinstance(stored, list):
-        return len(sent) == len(stored) and all(map(_is_contained, sent, stored))
+        return len(sent) == len(stored) and all(map(_is_contained, sent, stored, strict=False))
     return sent == stored or not (sent or stored)
 
 
@@ -135,7 +135,7 @@ def _without_large_values(message: str) -> str:
     while match := _VALUE.search(message, done):
         try:
             value, end = json.JSONDecoder().raw_decode(message, match.end())
-        except (ValueError, RecursionError):  # Go's own notation, which without_documents cuts out
+        except ValueError, RecursionError:  # Go's own notation, which without_documents cuts out
             value, end = "", match.end()
         text = message[match.end() : end]
         is_large = "\n" in value.strip() if isinstance(value, str) else len(text) > _LONGEST_LIST

@@ -54,7 +54,7 @@ async def running_status(pod: JSONObject, services: PodServices, addresses: tupl
     sandbox = Sandbox(meta.uid(pod), attempt=0, is_ready=True, created_at=now, addresses=addresses)
     try:
         await _check_start(pod, services, RuntimePodStatus((sandbox,)))
-    except (CRIError, StartError, VolumeSourceError):
+    except CRIError, StartError, VolumeSourceError:
         return None
     finally:
         services.forget(meta.uid(pod))

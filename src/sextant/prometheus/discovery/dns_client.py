@@ -1,11 +1,11 @@
 """A DNS client that follows the system's resolver settings, using UDP with TCP fallback."""
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from sextant.foundation import _cancellation
 from sextant.prometheus.discovery.dns_messages import (
     NO_SUCH_NAME,
     OK,
@@ -91,7 +91,7 @@ async def _ask_any(name: str, type_: str, settings: ResolverSettings) -> Answer:
     problems = []
     for server in settings.servers:
         try:
-            async with _cancellation.timeout(TIMEOUT_SECONDS):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 answer = await _ask(name, type_, server, settings.port)
         except (OSError, ValueError, EOFError, DNSException) as error:
             problems.append(f"{server}: {str(error) or type(error).__name__}")

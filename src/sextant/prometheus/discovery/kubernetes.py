@@ -25,7 +25,6 @@ from sextant.client.resources import (
     ResourceType,
 )
 from sextant.client.rest import RestClient, Selection
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -89,7 +88,7 @@ class KubernetesDiscoverer:
             self._mark(key)
         self._watch(factory, dict.fromkeys(names))
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 group.create_task(factory.run(), name="kubernetes discovery")
                 for informer in (*self._primary, *(item for items in self._others.values() for item in items)):
                     await informer.wait_synced()

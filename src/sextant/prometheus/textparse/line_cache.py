@@ -95,7 +95,9 @@ class Lines(Generic[E]):
 
     def by_head(self) -> dict[bytes, E]:
         """Return the entry of each sample, by the text before its value."""
-        spans = map(slice, self.ends[:-1][self.are_samples].tolist(), self.ends[1:][self.are_samples].tolist())
+        spans = map(
+            slice, self.ends[:-1][self.are_samples].tolist(), self.ends[1:][self.are_samples].tolist(), strict=False
+        )
         return dict(zip(map(self.heads.__getitem__, spans), self.entries, strict=True))
 
     def cut(self, start: int, end: int) -> "Lines[E]":

@@ -124,7 +124,7 @@ def _one_by_one(text: bytes, count: int) -> Numbers | None:
             if more:
                 stamped.append(place)
                 times.append(number(*more))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     if not stamped:
         return Numbers(values)

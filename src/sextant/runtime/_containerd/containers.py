@@ -39,7 +39,7 @@ class Containers:
         containers = [*self._table.all(call.namespace), *self._manager.pods.all(call.namespace)]
         return {"containers": select(sorted(containers, key=lambda one: one["id"]), request["filters"])}
 
-    async def ListStream(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def ListStream(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject]:
         for container in (await self.List(request, call))["containers"]:
             yield {"container": container}
 

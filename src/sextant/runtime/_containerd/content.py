@@ -39,7 +39,7 @@ class Content:
         self._storage.content.put(call.namespace, info["digest"], info)
         return {"info": info}
 
-    async def List(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def List(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject]:
         found = select(self._storage.content.all(call.namespace), request["filters"])
         for start in range(0, len(found), _PAGE_ITEMS):
             yield {"info": found[start : start + _PAGE_ITEMS]}
@@ -52,7 +52,7 @@ class Content:
         self._storage.daemon.events.publish(call.namespace, "/content/delete", info)
         return {}
 
-    async def Read(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def Read(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject]:
         size = self._storage.blob_info(call, request["digest"])["size"]
         start = max(request["offset"], 0)
         if start > size:
@@ -73,7 +73,7 @@ class Content:
         self._end_ingest(call, request["ref"])
         return {}
 
-    async def Write(self, requests: AsyncIterator[JSONObject], call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def Write(self, requests: AsyncIterator[JSONObject], call: Call) -> AsyncGenerator[JSONObject]:
         request = await anext(requests, None)
         if request is None or not request["ref"]:
             raise InvalidArgumentError("first message must have a reference")

@@ -47,7 +47,7 @@ class Events:
         self._deliver(envelope)
         return {}
 
-    async def Subscribe(self, request: JSONObject, _: Call) -> AsyncGenerator[JSONObject, None]:
+    async def Subscribe(self, request: JSONObject, _: Call) -> AsyncGenerator[JSONObject]:
         waiting: asyncio.Queue[JSONObject] = asyncio.Queue()
         self._subscribers[waiting] = matcher(request["filters"])
         try:

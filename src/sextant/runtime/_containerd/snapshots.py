@@ -98,7 +98,7 @@ class Snapshots:
         self._storage.snapshots.put(call.namespace, self._storage.snapshot(old["name"]).key, record)
         return {"info": record}
 
-    async def List(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def List(self, request: JSONObject, call: Call) -> AsyncGenerator[JSONObject]:
         passes = matcher(request["filters"])
         found = [record for record in self._all(request, call) if passes({**record, "kind": record["kind"].lower()})]
         for start in range(0, len(found), _PAGE_ITEMS):

@@ -91,7 +91,7 @@ class Streaming:
             stream.outgoing.put_nowait(None)
         await asyncio.wait([stream.ended])
 
-    async def Stream(self, requests: AsyncIterator[JSONObject], call: Call) -> AsyncGenerator[JSONObject, None]:
+    async def Stream(self, requests: AsyncIterator[JSONObject], call: Call) -> AsyncGenerator[JSONObject]:
         packed = await anext(requests, None)
         first = unpack(packed or {}, "containerd.services.streaming.v1.StreamInit")
         key = (call.namespace, first["id"])

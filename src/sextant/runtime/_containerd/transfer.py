@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.files import make_dir
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.trees import remove_tree
@@ -222,7 +221,7 @@ class _Job:
                 await self._fetch_blob(repository, blob, parent)
 
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 for parent, blob in selection.walk(self.storage.blobs, top):
                     self.held.add(Resource("content", blob.digest))
                     parent_name = _progress_name(parent) if parent else name

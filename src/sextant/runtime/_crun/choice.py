@@ -53,7 +53,7 @@ def objection(config: RuntimeConfig, version: str, *, is_rootless: bool) -> str:
 async def crun_version(binary: str) -> str:
     try:
         outcome = await run_program(binary, "--version")
-    except (ProgramError, OSError):  # the test container has failed too, and says why
+    except ProgramError, OSError:  # the test container has failed too, and says why
         return "unknown"
     found = re.match(rb"crun version (\S+)", outcome.out)
     return found[1].decode(errors="replace") if found else "unknown"

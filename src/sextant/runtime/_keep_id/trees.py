@@ -34,7 +34,7 @@ class Record(msgspec.Struct, rename="camel", omit_defaults=True):
 def read_record(holder: Path) -> Record | None:
     try:
         return msgspec.json.decode(os.getxattr(holder, _RECORD), type=Record)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

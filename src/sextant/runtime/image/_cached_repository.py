@@ -65,6 +65,6 @@ class CachedRepository(Repository):
         try:
             top, data = await offline.manifest(digest)
             _, _, manifest = await offline.platform_manifest(top, data, platform, foreign)
-        except (UnavailableError, ImageError):  # a manifest has been trimmed, or none is for this platform
+        except UnavailableError, ImageError:  # a manifest has been trimmed, or none is for this platform
             return ""
         return digest if all(content.can_restore(blob.digest) for blob in (manifest.config, *manifest.layers)) else ""

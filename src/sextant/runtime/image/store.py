@@ -14,7 +14,6 @@ from typing import Any
 
 import orjson
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
@@ -296,7 +295,7 @@ class ImageStore:
         if not chains or self._snapshotter.get(chains[-1]):
             return
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 previous: asyncio.Task[None] | None = None
                 for number, layer in enumerate(manifest.layers):
                     parent = chains[number - 1] if number else ""

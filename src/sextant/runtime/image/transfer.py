@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock
 from sextant.images._blob_cache import CachedContentStore
 from sextant.images.content import ContentStore
@@ -204,7 +203,7 @@ class Transfer:
             self._images.check_platform(config)
             on_resolved(top.digest, document.layers)
             async with self._images.lease(chain_ids(config.diff_ids)):
-                async with TaskGroup() as group:
+                async with asyncio.TaskGroup() as group:
                     for blob in {layer.digest: layer for layer in document.layers}.values():
                         group.create_task(self._blob(repository, blob, limit), name=f"fetch {blob.digest}")
                     group.create_task(self._unpack_early(document, config), name="unpack")

@@ -19,7 +19,6 @@ from sextant.cri.annotations import (
     UNRESTRICTED_MOUNTS,
     log_limits,
 )
-from sextant.foundation import _cancellation
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -452,7 +451,7 @@ class ContainerService:
         """Handle a monitor event. A failure is only logged, so that it cannot take down the node's pods."""
         try:
             await self._on_event(sandbox, event)
-        except (CRIError, OSError):
+        except CRIError, OSError:
             logger.exception("sandbox=%s event %s could not be handled", sandbox.id, event)
 
     async def _on_event(self, sandbox: Sandbox, event: dict[str, Any]) -> None:
@@ -518,7 +517,7 @@ class ContainerService:
             self._cgroups.kill(container.cgroups_path)
         try:
             status = orjson.loads((self._state.directory(container) / "exit.json").read_bytes())
-        except (FileNotFoundError, orjson.JSONDecodeError):  # not written, or lost in a power cut
+        except FileNotFoundError, orjson.JSONDecodeError:  # not written, or lost in a power cut
             self._finish(container, LOST_CODE, self._now(), "Unknown", "the exit status is not known: its monitor died")
             await self._delete_task(container)
         else:
@@ -553,7 +552,7 @@ class ContainerService:
 
     async def _wait(self, container: Container, seconds: float) -> bool:
         try:
-            async with _cancellation.timeout(seconds):
+            async with asyncio.timeout(seconds):
                 await container.exited.wait()
         except TimeoutError:
             return False
@@ -568,7 +567,7 @@ class ContainerService:
         await asyncio.gather(*map(end, self._state.containers_of(sandbox.id)))
         if self._cgroups.exists(group := self.sandbox_cgroup(sandbox)):
             self._cgroups.kill(group)
-            async with _cancellation.timeout(_KILL_SECONDS):
+            async with asyncio.timeout(_KILL_SECONDS):
                 while not self._cgroups.remove(group):
                     await self._clock.sleep(0.01)
 

@@ -17,7 +17,6 @@ from typing import Any
 
 import orjson
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.scratch import memory_directory
 from sextant.foundation.tasks import TaskSet
@@ -214,7 +213,7 @@ class ExecService:
         assert process.stderr is not None
         readers = asyncio.create_task(_collect(process.stdout)), asyncio.create_task(_collect(process.stderr))
         try:
-            async with _cancellation.timeout(timeout_seconds or None):
+            async with asyncio.timeout(timeout_seconds or None):
                 code = await process.wait()
                 await self._drain(process, readers)
         except TimeoutError as problem:

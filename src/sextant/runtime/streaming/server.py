@@ -14,7 +14,6 @@ import orjson
 
 from sextant.cri import spdy_transports
 from sextant.cri._channels import V1, V1_BASE64, V4, V4_BASE64, V5, Subprotocol
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.netns import PORT_FORWARD_TTL, open_socket
@@ -167,7 +166,7 @@ class StreamingServer:
         outputs = [(process.stdout, STDOUT, message.get("stdout", True) or process.tty)]
         if process.stderr:
             outputs.append((process.stderr, STDERR, message.get("stderr", True)))
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             exited = group.create_task(process.wait(), name="exec wait")
             reading = group.create_task(_receive(websocket, _ExecSink(process)), name="exec input")
             copying = [
@@ -332,7 +331,7 @@ async def _copy_socket(connection: socket.socket, websocket: WebSocket, channel:
 
 
 async def _all(copies: list[Coroutine[Any, Any, None]]) -> None:
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         for copy in copies:
             group.create_task(copy)
 

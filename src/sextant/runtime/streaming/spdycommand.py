@@ -6,7 +6,6 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from sextant.cri.spdy_transports import COMMAND_PROTOCOL, SpdyTransport
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.messages import WebSocket
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
@@ -39,7 +38,7 @@ class SpdyCommand:
     async def run(self, serve: Callable[[WebSocket], Awaitable[None]]) -> None:
         """Run the SPDY session, calling the exec or attach handler ``serve`` once the client has opened its streams."""
         try:
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 reading = group.create_task(self._read())
                 with contextlib.suppress(TimeoutError):
                     async with timeout(self._clock, STREAMS_SECONDS):

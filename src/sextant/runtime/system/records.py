@@ -22,7 +22,7 @@ def read_records(directory: Path) -> Iterator[dict[str, Any]]:
     for path in sorted(directory.glob("*.json")):
         try:
             document = orjson.loads(path.read_bytes())
-        except (FileNotFoundError, orjson.JSONDecodeError):
+        except FileNotFoundError, orjson.JSONDecodeError:
             continue
         yield document
 

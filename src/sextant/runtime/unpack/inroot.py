@@ -55,7 +55,7 @@ def resolve_in_root(rootfs: Path, path: str) -> Path | None:
     root = os.open(rootfs, _DIRECTORY_FLAGS)
     try:
         descriptor = open_in_root(root, path, os.O_PATH | os.O_CLOEXEC)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     finally:
         os.close(root)

@@ -178,7 +178,7 @@ class LayerApplier:
     def _set_directory_time(self, path: str, mtime_ns: int) -> None:
         try:
             descriptor = open_directory(self._root, path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return  # replaced by a later entry
         try:
             os.utime(descriptor, ns=(mtime_ns, mtime_ns))

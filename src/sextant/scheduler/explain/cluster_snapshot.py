@@ -1,5 +1,6 @@
 """A private snapshot of a cluster, read once through the API, for simulations."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -7,7 +8,6 @@ from pathlib import Path
 
 from sextant.client.resources import NODES, PODS
 from sextant.client.rest import RestClient
-from sextant.foundation._cancellation import TaskGroup
 from sextant.scheduler.config.file import read_configuration
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.framework import Change
@@ -51,7 +51,7 @@ async def take_snapshot(client: RestClient, config: SchedulerConfig | None = Non
     for resource in (NODES, PODS):
         await client.list(resource, limit=1)  # informers would try a refusing or absent server again and again
     cluster = ClusterSnapshot(client, config or SchedulerConfig())
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         following = group.create_task(cluster.snapshot.informers.run())
         await cluster.snapshot.fill()
         following.cancel()

@@ -13,7 +13,6 @@ from functools import partial
 
 from sextant.client.resources import PODGROUPS
 from sextant.client.rest import RestClient
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
@@ -374,7 +373,7 @@ class Dispatcher:
         volumes, promises = profile.plugins.get(VolumeBinding.name), self._snapshot.storage.promises.get(pod.uid)
         try:
             with metrics.timed("PreBind", pod.scheduler, clock):
-                async with _cancellation.timeout(None) as self._preparing[pod.uid]:
+                async with asyncio.timeout(None) as self._preparing[pod.uid]:
                     if promises and isinstance(volumes, VolumeBinding):
                         await self._volumes.bind(promises, clock, volumes.args.bind_timeout_seconds)
                     for hold in holds:

@@ -71,7 +71,7 @@ async def _authorized_content(request: Request) -> bytes:
     is_protobuf = request.headers.get("content-type").startswith(MEDIA_TYPE)
     try:
         obj = decode_envelope(body) if is_protobuf else orjson.loads(body)
-    except (ValueError, ProtobufError):  # YAML or CBOR
+    except ValueError, ProtobufError:  # YAML or CBOR
         return body
     if not isinstance(obj, dict) or not isinstance(metadata := obj.get("metadata"), dict):  # a patch
         return body
@@ -85,6 +85,6 @@ def _message(reply: Response) -> str:
     is_protobuf = Headers(reply.headers).get("content-type").startswith(MEDIA_TYPE)
     try:
         status = decode_envelope(reply.body) if is_protobuf else orjson.loads(reply.body)
-    except (ValueError, ProtobufError):  # another encoding, or the answer of a proxied server
+    except ValueError, ProtobufError:  # another encoding, or the answer of a proxied server
         return reply.body.decode(errors="replace")
     return str(status.get("message", "")) if isinstance(status, dict) else ""

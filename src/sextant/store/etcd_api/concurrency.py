@@ -95,7 +95,7 @@ class Elections:
         revision = await wait_queue.leave(self._api.engine, key, leader.get("rev", 0))
         return {"header": self._api.header(revision)}
 
-    async def observe(self, caller: Caller, fields: Fields) -> AsyncGenerator[Fields, None]:
+    async def observe(self, caller: Caller, fields: Fields) -> AsyncGenerator[Fields]:
         """Yield the leader's key whenever the leader or its value changes. The latest state is always delivered."""
         prefix = fields.get("name", b"") + b"/"
         request = wait_queue.oldest(prefix)

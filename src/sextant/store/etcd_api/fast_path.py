@@ -46,7 +46,7 @@ class FastPath:
                 return general(message, call)
             try:
                 return quick(message, call)
-            except (HistoryInLogError, RefusedError):
+            except HistoryInLogError, RefusedError:
                 # those take time: one reads the log, the other waits until what it rests on is durable
                 return general(message, call)
             except (StoreError, ProtoError) as exc:

@@ -109,7 +109,7 @@ class Maintenance:
         }
         return {"header": self._api.header(), "members": [member]}
 
-    async def snapshot(self, caller: Caller) -> AsyncGenerator[Fields, None]:
+    async def snapshot(self, caller: Caller) -> AsyncGenerator[Fields]:
         """Serve the Snapshot RPC: yield responses with the chunks of a store snapshot, followed by its SHA-256."""
         self._api.access.require_admin(caller)
         version = (await self._api.engine.status()).version

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from sextant.foundation import _cancellation
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock, call_later
 from sextant.store.errors import Reason
@@ -158,7 +157,7 @@ class RetryingCaller:
 
         timer = call_later(self.clock, self.patience.attempt_seconds - PROBE_SECONDS, start_checking)
         try:
-            async with _cancellation.timeout(None) as scope:
+            async with asyncio.timeout(None) as scope:
                 return await self._attempt(member, method, data, seconds)
         except TimeoutError as error:
             raise GrpcError(Status.DEADLINE_EXCEEDED, "the member or its leader has failed") from error

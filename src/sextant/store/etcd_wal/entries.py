@@ -212,7 +212,7 @@ def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int], bytes]:
                 snapshot = _SCHEMA["Snapshot"].decode(file["data"])
                 metadata = snapshot["metadata"]
                 return metadata["index"], metadata["conf_state"].get("voters", []), snapshot.get("data", b"")
-        except (ProtoError, KeyError):
+        except ProtoError, KeyError:
             # as etcd does, which keeps some of them for that
             continue
     return 0, [], b""

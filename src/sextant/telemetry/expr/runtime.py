@@ -75,7 +75,7 @@ def equal(left: Any, right: Any) -> bool:
     if type(left) is not type(right):
         return type(left) in NUMBERS and type(right) in NUMBERS and float(left) == float(right)
     if isinstance(left, list):
-        return len(left) == len(right) and all(map(equal, left, right))
+        return len(left) == len(right) and all(map(equal, left, right, strict=False))
     if isinstance(left, dict):
         return left == right and all(type(item) is type(right[key]) for key, item in left.items())
     return bool(left.nanoseconds == right.nanoseconds if isinstance(left, Time) else left == right)
@@ -124,7 +124,7 @@ def _remainder(left: Any, right: Any) -> int:
 def _power(base: float, exponent: float) -> float:
     try:
         return math.pow(base, exponent)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         if base < 0 and exponent % 1:
             return math.nan
         return math.copysign(math.inf, base if float(exponent) % 2 == 1 else 1)

@@ -86,7 +86,7 @@ def _gunzip(data: bytes, limit: int) -> bytes:
         try:
             with igzip.GzipFile(fileobj=BytesIO(data)) as members:  # type: ignore[no-untyped-call]
                 plain: bytes = members.read(limit + 1)
-        except (OSError, EOFError, _ISAL.error):
+        except OSError, EOFError, _ISAL.error:
             raise first from None
         if not plain:
             raise

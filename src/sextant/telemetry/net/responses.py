@@ -55,7 +55,7 @@ def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger, *
     kind, rejected, dropped = _RESPONSES[signal]
     try:
         response = json_format.Parse(reply, kind(), ignore_unknown_fields=True) if is_json else kind.FromString(reply)
-    except (DecodeError, json_format.ParseError, ValueError):
+    except DecodeError, json_format.ParseError, ValueError:
         logger.debug("the server's reply is not understood")
         return
     partial = response.partial_success

@@ -52,5 +52,5 @@ def _same(left: Value, right: Value) -> bool:
     if isinstance(left, dict):
         return left.keys() == right.keys() and all(_same(value, right[key]) for key, value in left.items())
     if isinstance(left, list):
-        return len(left) == len(right) and all(map(_same, left, right))
+        return len(left) == len(right) and all(map(_same, left, right, strict=False))
     return bool(left == right)

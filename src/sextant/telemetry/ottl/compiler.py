@@ -319,7 +319,7 @@ def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:
         return whole
     try:
         value = whole.get(_NO_CONTEXT)
-    except (EvalError, ValueError, OverflowError):
+    except EvalError, ValueError, OverflowError:
         return whole  # it fails whenever the statement runs, and is told then
     return constant(value) if type(value) in IMMUTABLE else whole
 

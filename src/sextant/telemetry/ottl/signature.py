@@ -203,7 +203,7 @@ def parse_float(text: str) -> float:
     try:
         if text.strip() == text and text.isascii() and ("x" in text.lower()) == ("p" in text.lower()):
             return float.fromhex(text) if text.lower().lstrip("+-").startswith("0x") else float(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass  # told below, in Go's words
     raise EvalError(f'strconv.ParseFloat: parsing "{text}": invalid syntax')
 

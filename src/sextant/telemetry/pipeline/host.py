@@ -6,7 +6,6 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Component, Status
 from sextant.foundation.errors import one_sentence
@@ -77,7 +76,7 @@ class ComponentHost:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + STOP_SECONDS
         try:
-            async with _cancellation.timeout_at(deadline):
+            async with asyncio.timeout_at(deadline):
                 await component.stop()
         except TimeoutError:
             errors.append(TimeoutError(f"{' '.join(self._key)} did not stop within {STOP_SECONDS:g} s"))

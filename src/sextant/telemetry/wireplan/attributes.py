@@ -541,7 +541,7 @@ def attributes_of(value: object) -> Attributes:
                 pair.end = len(data)
                 if isinstance(item, str):
                     pair.cached = item
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return _attributes_of_map(as_map(value))
         return attributes
     return _attributes_of_map(as_map(value))

@@ -42,7 +42,7 @@ def is_same_histogram(expected: Value, found: Histogram) -> bool:
     return (
         (histogram.schema, histogram.zero_threshold) == (found.schema, found.zero_threshold)
         and histogram.custom_values == found.custom_values
-        and all(map(is_close, *numbers))
+        and all(map(is_close, *numbers, strict=False))
         and _is_same_side(histogram.positive, found.positive)
         and _is_same_side(histogram.negative, found.negative)
         and (not expected.has_hint or histogram.reset_hint is found.reset_hint)

@@ -77,7 +77,7 @@ def read_double(value: object) -> float:
         raise unexpected(value, "a number")
     try:
         return float(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise unexpected(value, "a number") from None
 
 

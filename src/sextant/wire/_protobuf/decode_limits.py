@@ -37,7 +37,7 @@ def exceeds_decode_limit(descriptor: Any, data: bytes) -> bool:
         return False
     try:
         return _room_left(descriptor, data, 0, len(data), room) < 0
-    except (ProtoError, RecursionError):
+    except ProtoError, RecursionError:
         return False  # the decoder refuses it at the same place, and says why
 
 

@@ -9,7 +9,7 @@ from sextant.wire.proto.codec import ProtoError
 from sextant.wire.proto.schema import Schema, Signature
 
 UnaryMethod = Callable[[JSONObject], Awaitable[JSONObject]]
-StreamMethod = Callable[[JSONObject], AsyncGenerator[JSONObject, None]]
+StreamMethod = Callable[[JSONObject], AsyncGenerator[JSONObject]]
 
 
 class Stub:
@@ -28,7 +28,7 @@ class Stub:
 
     async def stream(
         self, method: str, request: JSONMapping, on_sent: Callable[[], None] = lambda: None
-    ) -> AsyncGenerator[JSONObject, None]:
+    ) -> AsyncGenerator[JSONObject]:
         """Make a server-streaming call and yield the responses.
 
         ``on_sent`` is called once the request has been sent. Calls made after that reach the server after this one.

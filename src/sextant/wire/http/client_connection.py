@@ -111,7 +111,7 @@ class ClientConnection(asyncio.Protocol):
         return raw.RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
 
     def close(self) -> None:
-        # A second close disables abort on asyncio's TLS transport; on Python 3.11.2, abort then raises.
+        # A second close disables abort on asyncio's TLS transport.
         if not self._transport.is_closing():
             self._transport.close()
 

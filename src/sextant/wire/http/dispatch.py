@@ -172,7 +172,7 @@ async def open_websocket(
     return WebSocketStream(raw, ws.WebSocketCore(is_client=True, message_limit=message_limit), chosen)
 
 
-async def closable(pieces: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def closable(pieces: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
     """Wrap ``pieces`` in an async generator that calls their ``aclose``, if they have one, when it is closed."""
     close = getattr(pieces, "aclose", None)
     try:

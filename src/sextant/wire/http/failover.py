@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
-from sextant.foundation import _cancellation
 from sextant.wire.http.messages import (
     ClientResponse,
     ClientStream,
@@ -35,13 +34,13 @@ class FailoverTransport:
     async def request(
         self, method: str, target: str, *, headers: Pairs = (), body: bytes = b"", timeout_seconds: float | None = None
     ) -> ClientResponse:
-        async with _cancellation.timeout(timeout_seconds):
+        async with asyncio.timeout(timeout_seconds):
             return await self._ask(lambda server: server.request(method, target, headers=headers, body=body))
 
     async def stream(
         self, method: str, target: str, *, headers: Pairs = (), body: bytes = b"", timeout_seconds: float | None = None
     ) -> ClientStream:
-        async with _cancellation.timeout(timeout_seconds):
+        async with asyncio.timeout(timeout_seconds):
             return await self._ask(lambda server: server.stream(method, target, headers=headers, body=body))
 
     async def websocket(self, target: str, *, subprotocols: Iterable[str] = (), headers: Pairs = ()) -> WebSocket:

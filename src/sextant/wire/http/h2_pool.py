@@ -4,7 +4,6 @@ import asyncio
 import ssl
 from dataclasses import replace
 
-from sextant.foundation import _cancellation
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.client_connection import BrokenConnectionError
 from sextant.wire.http.h2.frames import ErrorCode
@@ -101,7 +100,7 @@ class H2Pool:
         for connection in connections:
             connection.close()
         try:
-            async with _cancellation.timeout(CLOSE_SECONDS):
+            async with asyncio.timeout(CLOSE_SECONDS):
                 for connection in connections:
                     await connection.wait_lost()
         except TimeoutError:

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from dataclasses import dataclass
 from typing import Protocol
 
-from sextant.foundation import _cancellation
 from sextant.wire.http import heads, ws
 from sextant.wire.http.dispatch import (
     accept_websocket,
@@ -163,7 +162,7 @@ class InProcessTransport:
         body: bytes = b"",
         timeout_seconds: float | None = None,
     ) -> ClientResponse:
-        async with _cancellation.timeout(timeout_seconds):
+        async with asyncio.timeout(timeout_seconds):
             request = self._request(method, target, headers, body)
             return await self._answer(request, await self._call(request)).whole()
 
@@ -176,7 +175,7 @@ class InProcessTransport:
         body: bytes = b"",
         timeout_seconds: float | None = None,
     ) -> ClientStream:
-        async with _cancellation.timeout(timeout_seconds):
+        async with asyncio.timeout(timeout_seconds):
             request = self._request(method, target, headers, body)
             reply = await self._call(request)
         return self._answer(request, reply)

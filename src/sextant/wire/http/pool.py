@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
 from urllib.parse import urlsplit
 
-from sextant.foundation import _cancellation
 from sextant.foundation._platform.sockets import unix_family
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.dialer import connect
@@ -197,7 +196,7 @@ class Pool:
         for connection in connections:
             connection.close()
         try:
-            async with _cancellation.timeout(CLOSE_SECONDS):
+            async with asyncio.timeout(CLOSE_SECONDS):
                 for connection in connections:
                     await connection.wait_lost()
         except TimeoutError:

@@ -10,7 +10,6 @@ import contextlib
 import sys
 from collections.abc import Callable
 
-from sextant.foundation import _cancellation
 from sextant.foundation._platform.sockets import read_remaining, unsent_bytes
 from sextant.wire.http.outbound import WriteBuffer
 
@@ -102,7 +101,7 @@ class RawConnection(asyncio.Protocol):
         self._is_discarding = True
         self._transport.resume_reading()
         with contextlib.suppress(TimeoutError):
-            async with _cancellation.timeout(self.patience_seconds):
+            async with asyncio.timeout(self.patience_seconds):
                 while self._has_output_at_risk():  # noqa: ASYNC110 - the kernel has no event for it
                     await asyncio.sleep(_POLL_SECONDS)  # noqa: TID251 - sockets run in real time
 

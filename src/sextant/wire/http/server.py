@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
-from sextant.foundation import _cancellation
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
@@ -92,7 +91,7 @@ class HttpServer:
         await self._close_listeners()
         state.begin_draining()
         try:
-            async with _cancellation.timeout(self._limits.drain_seconds):
+            async with asyncio.timeout(self._limits.drain_seconds):
                 await state.quiet.wait()
         except TimeoutError:
             self._logger.info("%d connections did not end in time: aborted", len(state.connections))

@@ -21,7 +21,7 @@ Work = Coroutine[Any, Any, None]
 
 
 @coroutine
-def _rest(steps: Generator[Any, Any, None], awaited: object) -> Generator[Any, Any, None]:
+def _rest(steps: Generator[Any, Any], awaited: object) -> Generator[Any, Any]:
     """Resume a coroutine that was started elsewhere and is suspended on ``awaited``."""
     while True:
         try:
@@ -99,7 +99,7 @@ class _Worker:
 
     # what a task wants of a future
 
-    def __await__(self) -> Generator["_Worker", None, None]:
+    def __await__(self) -> Generator["_Worker"]:
         self._asyncio_future_blocking = True
         yield self
         if self._is_cancelled and self.work is None:

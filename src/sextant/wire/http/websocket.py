@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 from collections import deque
 
-from sextant.foundation import _cancellation
 from sextant.wire.http.messages import RawStream
 from sextant.wire.http.raw import is_being_cancelled
 from sextant.wire.http.ws import Closed, WebSocketCore
@@ -74,7 +73,7 @@ class WebSocketStream:
                     await self._await_close()
             if self._answers_close:  # its first frame, such as a ping, may have come just now
                 await self._await_close()
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             pass  # a peer that is gone or mute cannot say goodbye
         finally:
             await self._raw.close()
@@ -92,15 +91,15 @@ class WebSocketStream:
     async def say_close(self, code: int, reason: str) -> None:
         """Send a close frame without waiting for the peer's."""
         try:
-            async with _cancellation.timeout(GOODBYE_SECONDS):
+            async with asyncio.timeout(GOODBYE_SECONDS):
                 frame = self._core.close(code, reason)
                 if frame:
                     await self._raw.write(frame)
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             pass  # nobody there to hear it
 
     async def _await_close(self) -> None:
-        async with _cancellation.timeout(self._seconds_to_answer()), self._receiving:
+        async with asyncio.timeout(self._seconds_to_answer()), self._receiving:
             while self._closed is None:
                 await self._read()
                 self._messages.clear()

@@ -56,7 +56,7 @@ def check_request(method: str, headers: Headers) -> str:
         raise HandshakeError("want Sec-WebSocket-Version: 13", 426)
     try:
         is_valid = len(base64.b64decode(key, validate=True)) == 16
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         is_valid = False
     if not is_valid:
         raise HandshakeError("invalid Sec-WebSocket-Key")

@@ -122,7 +122,7 @@ class Runner:
             first = self.play(seed)
             new = first.findings.keys() - self.findings.keys()
             repeated = self.play(seed).findings if new else {}
-        except (HTTPException, OSError):
+        except HTTPException, OSError:
             if self._is_void(seed):
                 return
             raise

@@ -41,7 +41,7 @@ class Folder:
             try:
                 with os.scandir(self.path / parent) as scan:
                     entries = sorted(scan, key=lambda entry: entry.name)
-            except (FileNotFoundError, NotADirectoryError, PermissionError):
+            except FileNotFoundError, NotADirectoryError, PermissionError:
                 continue
             for entry in entries:
                 name = entry.name if parent == "." else f"{parent}/{entry.name}"

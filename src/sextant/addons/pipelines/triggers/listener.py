@@ -16,7 +16,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler
 from sextant.client.controller.runner import Result
 from sextant.client.resources import CONFIGMAPS
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
@@ -51,7 +50,7 @@ class Listeners:
         self._cache = cluster.caches[EVENTLISTENERS]
         self._changed = asyncio.Event()
         self._binding: asyncio.Future[_Binding] = asyncio.get_running_loop().create_future()
-        self._deliveries = TaskGroup()
+        self._deliveries = asyncio.TaskGroup()
         self._pending: dict[asyncio.Task[Response], int] = {}
 
     async def serve(self) -> None:
@@ -147,7 +146,7 @@ def _parse(payload: bytes) -> JSONObject | None:
     try:
         body = orjson.loads(payload)
         orjson.dumps(body)  # refuses more than 255 levels, which triggers could not walk
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+    except orjson.JSONDecodeError, orjson.JSONEncodeError:
         return None
     return body if isinstance(body, dict) else None
 

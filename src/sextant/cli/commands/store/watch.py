@@ -16,7 +16,6 @@ from sextant.cli.commands.store.printers import Line, Output, Reply, json_of, pr
 from sextant.cli.commands.store.processes import run_to_end
 from sextant.cli.commands.store.quoting import quote, words_of
 from sextant.cli.commands.store.settings import Command, Settings
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.errors import flatten
 from sextant.store.engine import CompactedError, Event, WatchBatch, WatchRequest, prefix_end
 from sextant.store.etcd_client import ClientWatch
@@ -177,12 +176,12 @@ class InteractiveWatches:
         if self._settings.write_out != "simple":
             await self._client.learn_header()
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 await self._follow(typed_lines(), tasks)
         except ExceptionGroup as errors:
             raise flatten(errors)[0] from errors
 
-    async def _follow(self, lines: asyncio.Queue[bytes], tasks: TaskGroup) -> None:
+    async def _follow(self, lines: asyncio.Queue[bytes], tasks: asyncio.TaskGroup) -> None:
         while line := await lines.get():
             text = os.fsdecode(line).strip()
             try:
@@ -192,7 +191,7 @@ class InteractiveWatches:
                 click.echo(f"Invalid command: {text} ({reason})", err=True)
         raise CommandError("error reading watch request line: EOF", INVALID_INPUT)
 
-    async def _carry_out(self, words: list[str], tasks: TaskGroup) -> None:
+    async def _carry_out(self, words: list[str], tasks: asyncio.TaskGroup) -> None:
         if words == ["progress"]:
             for opened in self._opened:
                 opened.request_progress()

@@ -88,7 +88,7 @@ class GoProxy:
         if database := self._database_of(request):
             try:
                 checksum = await asyncio.to_thread(_checksum, file, request["kind"])
-            except (ChecksumError, FileNotFoundError):
+            except ChecksumError, FileNotFoundError:
                 checksum = "(unreadable)"
             if not await _is_recorded(database, request, checksum):
                 await asyncio.to_thread(file.unlink, missing_ok=True)

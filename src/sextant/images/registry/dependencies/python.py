@@ -93,7 +93,7 @@ def _extract_metadata(wheel: Path, sha256: str, target: Path) -> bool:
             name = next(filter(_METADATA_IN_WHEEL.fullmatch, archive.namelist()), "")
             with archive.open(name) as member:
                 metadata = member.read(MAX_DOCUMENT_BYTES)
-    except (FileNotFoundError, KeyError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError):
+    except FileNotFoundError, KeyError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError:
         return False
     target.write_bytes(metadata)
     return hashlib.sha256(metadata).hexdigest() == sha256

@@ -17,7 +17,7 @@ _FORMS = {GO: re.compile(r"([\w.~*?/-]+?)/?(?:@([v*][\w.+*?-]*))?"), PYPI: re.co
 def matches_prefix(pattern: str, module: str) -> bool:
     """Whether a glob matches a Go module's path or a leading part of it, as in ``GOPRIVATE``."""
     globs, parts = pattern.rstrip("/").split("/"), module.split("/")
-    return len(parts) >= len(globs) and all(map(fnmatchcase, parts, globs))
+    return len(parts) >= len(globs) and all(map(fnmatchcase, parts, globs, strict=False))
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class _Rule:
     def is_below(self, module: str) -> bool:
         """Whether the rule is for Go modules whose paths continue that of ``module``."""
         globs, parts = self.name.lower().split("/"), module.lower().split("/")
-        return self.ecosystem == GO and len(parts) < len(globs) and all(map(fnmatchcase, parts, globs))
+        return self.ecosystem == GO and len(parts) < len(globs) and all(map(fnmatchcase, parts, globs, strict=False))
 
     def covers(self, version: str) -> bool:
         if not self.versions:

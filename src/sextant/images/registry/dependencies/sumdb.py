@@ -98,7 +98,7 @@ class ChecksumDatabase:
         try:
             signature = base64.b64decode(encoded)
             self._key.verify(signature[4:], text)
-        except (binascii.Error, InvalidSignature):
+        except binascii.Error, InvalidSignature:
             return False
         return (signer, signature[:4]) == (f"\N{EM DASH} {self.name}".encode(), self._key_id)
 
@@ -116,7 +116,7 @@ class ChecksumDatabase:
         if len(hashes[-1]) != _HASH_BYTES:
             raise ChecksumError(f"{path} of {self.name} is too short")
         while len(hashes) > 1:
-            hashes = [*map(_node, hashes[::2], hashes[1::2])]
+            hashes = [*map(_node, hashes[::2], hashes[1::2], strict=False)]
         return hashes[0]
 
 

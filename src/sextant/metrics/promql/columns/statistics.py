@@ -35,7 +35,7 @@ def stdvar_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Flo
 def _running_variances(values: Floats, firsts: Ints, counts: Ints) -> Floats:
     """Apply Welford's recurrence to slices of ``values``, the longest first, in lockstep."""
     if len(firsts) <= _FEW_WINDOWS:
-        slices = map(slice, firsts.tolist(), (firsts + counts).tolist())
+        slices = map(slice, firsts.tolist(), (firsts + counts).tolist(), strict=False)
         return np.array([float_variance(values[own].tolist()) for own in slices])
     result, means = np.zeros(len(firsts)), np.zeros(len(firsts))
     mean_sums = squares = KahanSums(means, means)

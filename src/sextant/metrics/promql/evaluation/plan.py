@@ -181,7 +181,7 @@ def _seconds(operand: DurationOperand, times: Times) -> float:
 def _power(base: float, exponent: float) -> float:
     try:
         return math.pow(base, exponent)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return math.nan
 
 

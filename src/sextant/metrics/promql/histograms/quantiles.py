@@ -105,7 +105,7 @@ def histogram_fraction(lower: float, upper: float, histogram: Histogram) -> Quan
     count = histogram.count
     effect = NanEffect.NONE
     if math.isnan(histogram.sum):
-        count = reduce(add, (bucket.count for bucket in buckets), 0.0)  # sum() rounds differently since Python 3.12
+        count = reduce(add, (bucket.count for bucket in buckets), 0.0)  # sum() would round differently
         effect = NanEffect.SKEW if count < histogram.count else NanEffect.NONE
     prepared = [_with_natural_bounds(histogram, bucket) for bucket in buckets]
 

@@ -64,7 +64,7 @@ class OtlpReceiver:
             received = await asyncio.to_thread(read) if len(body) > _LONG_BODY else read()
         except TranslationLimitError as error:
             return _refusal(413, str(error))
-        except (BodyTooLargeError, UnpackedTooLargeError):
+        except BodyTooLargeError, UnpackedTooLargeError:
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
         except (RequestError, DecodeError, ValueError, RecursionError) as error:
             return _refusal(400, str(error))

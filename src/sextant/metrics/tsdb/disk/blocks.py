@@ -95,7 +95,7 @@ class Blocks:
                     is not None
                 ):
                     written.append(Block(directory, self._report))
-        except (OSError, StoppedError):
+        except OSError, StoppedError:
             # the next attempt writes all spans again
             for block in written:
                 remove_block(block.directory)

@@ -72,7 +72,7 @@ def _load_head(
                 size = decoder.uvarint()
                 data = files[chunk_meta.file][decoder.at : decoder.at + 1 + size + 4]
                 chunks.append((ref, data[0], data))
-            except (IndexError, struct.error):
+            except IndexError, struct.error:
                 report(
                     Corruption(
                         str(directory / "chunks"),

@@ -30,7 +30,7 @@ def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> I
             try:
                 series, _, _, encoding = decoder.number(8), decoder.number(8), decoder.number(8), decoder.byte()
                 size = decoder.uvarint()
-            except (IndexError, struct.error):
+            except IndexError, struct.error:
                 report(Corruption(str(path), start, len(data) - start, "the last chunk is not whole"))
                 break
             if not series:

@@ -126,7 +126,7 @@ class Importer:
 
         try:
             yield write
-        except (OSError, StoppedError):
+        except OSError, StoppedError:
             self._blocks.remove(imported())
             raise
 

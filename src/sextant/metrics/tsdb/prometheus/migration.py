@@ -120,7 +120,7 @@ def _covered_until(directory: Path) -> int:
             meta = orjson.loads((block / "meta.json").read_bytes())
             if _PARTIAL_BLOCK_HINTS.isdisjoint(meta.get("compaction", {}).get("hints") or ()):
                 end = max(end, int(meta["maxTime"]))
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             continue  # reported when the block itself is read
     return end
 

@@ -89,7 +89,7 @@ def _syntax_error(key: str, text: str) -> str:
                 yamlio.load(document, duplicates)
         elif key.endswith(".toml") and not re.search(r"[=\[,] *+(?:\$|\{\{)", text):
             tomllib.loads(text)
-    except (tomllib.TOMLDecodeError, RecursionError):
+    except tomllib.TOMLDecodeError, RecursionError:
         return "invalid TOML"
     except orjson.JSONDecodeError:
         return "invalid JSON"

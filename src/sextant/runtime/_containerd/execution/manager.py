@@ -3,7 +3,6 @@
 import asyncio
 import logging
 
-from sextant.foundation import _cancellation
 from sextant.foundation.jsonio import JSONMapping
 from sextant.runtime._containerd.daemon import Daemon
 from sextant.runtime._containerd.execution.bundles import Bundles
@@ -83,7 +82,7 @@ class TaskManager:
     async def _recover_all(self) -> None:
         for namespace, id_ in self._bundles.existing():
             try:
-                async with _cancellation.timeout(_RECOVERY_SECONDS):  # a hook that hangs must not keep the runtime down
+                async with asyncio.timeout(_RECOVERY_SECONDS):  # a hook that hangs must not keep the runtime down
                     await self._recover(namespace, id_)
             except (CRIError, OSError) as error:
                 logger.warning("task=%s/%s is left as it is until the next start: %r", namespace, id_, error)

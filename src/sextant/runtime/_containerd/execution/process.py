@@ -165,5 +165,5 @@ def read_json(path: Path) -> Any:
     """Return a file's value; None if it was not written, or was torn by a power cut."""
     try:
         return orjson.loads(path.read_bytes())
-    except (FileNotFoundError, orjson.JSONDecodeError):
+    except FileNotFoundError, orjson.JSONDecodeError:
         return None

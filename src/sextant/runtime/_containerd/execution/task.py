@@ -57,7 +57,7 @@ class Task:
         control = "cgroup.freeze" if cgroups.version == 2 else "freezer.state"
         try:
             return cgroups.read(cgroups.path_of(self.init.pid, "freezer"), control).strip() in ("1", "FROZEN")
-        except (OSError, LookupError):  # it has just ended, or there is no freezer
+        except OSError, LookupError:  # it has just ended, or there is no freezer
             return False
 
     def publish(self, verb: str, **fields: Any) -> None:
@@ -101,7 +101,7 @@ class Task:
         try:
             async with process.starting:
                 await self._run_exec(process)
-        except (CRIError, OSError):
+        except CRIError, OSError:
             if not process.pid:
                 await process.stop_monitor()
             raise
@@ -133,7 +133,7 @@ class Task:
         async def logged() -> None:
             try:
                 await work
-            except (CRIError, OSError):
+            except CRIError, OSError:
                 logger.exception("task=%s/%s", self.namespace, self.id)
 
         self._context.host.spawn(logged(), name=f"task {self.id}")

@@ -1,9 +1,9 @@
 """The remote write exporter: sends requests concurrently and retries each one separately."""
 
+import asyncio
 from typing import Final
 from urllib.parse import urlsplit
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.component import Host
 from sextant.prometheus._otlp.write_requests import requests_v1, requests_v2
 from sextant.telemetry.component import Payload, Settings
@@ -79,7 +79,7 @@ class RemoteWriter:
                 except (RefusedError, PermanentError, OSError) as error:
                     failed.append(error)
 
-        async with TaskGroup() as workers:
+        async with asyncio.TaskGroup() as workers:
             for _ in range(min(self._config.parallelism, len(made))):
                 workers.create_task(work())
         if failed:

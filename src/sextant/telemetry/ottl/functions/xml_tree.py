@@ -194,7 +194,7 @@ class _Reader:
         if is_closed and name.startswith("#") and digits.isalnum() and len(digits) < 8:
             try:
                 return chr(int(digits, base))
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 pass  # told below
         raise self._fail(f"invalid character entity &{name[:20]}{';' if is_closed else ' (no semicolon)'}")
 

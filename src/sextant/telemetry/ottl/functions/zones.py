@@ -23,7 +23,7 @@ def local_zone() -> tzinfo:
             return ZoneInfo(name) if name else UTC
         with Path(name).open("rb") as file:
             return ZoneInfo.from_file(file, "Local")
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return UTC
 
 

@@ -77,7 +77,7 @@ def without_json_values(text: str) -> str:
     """Replace all JSON values by ``?`` and keep the keys. Invalid JSON is returned unchanged."""
     try:
         return json.dumps(_without_values(json.loads(text)), separators=(",", ":"), ensure_ascii=False)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
 
 

@@ -1,11 +1,11 @@
 """Runs the resource detectors and merges their results."""
 
+import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
@@ -62,7 +62,7 @@ class Detection:
         config = self._config
         found: dict[str, Value] = {}
         limit = config.retry.max_elapsed_time if config.retry.enabled else 0
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._try(name, limit or config.timeout)) for name in config.detectors]
         for name, task in zip(config.detectors, tasks, strict=True):
             wanted = config.wanted(name)

@@ -58,7 +58,7 @@ class ProcessesScraper:
         for pid in self._files.processes():
             try:
                 counts[_STATES.get(Stat.read(self._files, pid).fields[0], "unknown")] += 1
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue  # it ended meanwhile
         facts = self._files.numbers("/proc/stat")
         counts["blocked"], counts["running"] = facts.get("procs_blocked", 0), facts.get("procs_running", 0)
@@ -154,7 +154,7 @@ class ProcessScraper:
             try:
                 stat = Stat.read(self._files, pid)
                 arguments = [argument for argument in self._files.text(f"/proc/{pid}/cmdline").split("\0") if argument]
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue  # it ended meanwhile
             name = _full_name(stat.name, arguments)
             began = boot + stat.number(22) / TICKS
@@ -206,7 +206,7 @@ class ProcessScraper:
                 builder.add("process.signals_pending", int(pending))
             if builder.is_enabled("process.context_switches"):
                 self._add_switches(builder, pid)
-        except (OSError, KeyError, ValueError):
+        except OSError, KeyError, ValueError:
             return  # not ours to read, or it ended
 
     def _add_switches(self, builder: MetricsRecorder, pid: int) -> None:
@@ -227,7 +227,7 @@ class ProcessScraper:
         path = self._files.path(f"/proc/{pid}")
         try:
             yield "process.owner", pwd.getpwuid(path.stat().st_uid).pw_name
-        except (OSError, KeyError):
+        except OSError, KeyError:
             yield "process.owner", ""  # known in a container only
         try:
             cgroup = self._files.text(f"/proc/{pid}/cgroup").removesuffix("\n")

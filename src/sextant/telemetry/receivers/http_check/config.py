@@ -73,7 +73,7 @@ def _lookup(body: bytes, path: str) -> str | None:
         value: Any = orjson.loads(body)
         for step in path.removeprefix("$.").split("."):
             value = value[int(step) if isinstance(value, list) else step]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return None
     return value if isinstance(value, str) else orjson.dumps(value).decode()
 

@@ -1,5 +1,6 @@
 """The ``http_check`` receiver: requests URLs, and records the outcomes as metrics."""
 
+import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Final
@@ -9,7 +10,6 @@ from cryptography import x509
 from msgspec import structs
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -56,7 +56,7 @@ class HTTPCheck:
 
     async def _scrape(self) -> Payload:
         now, message = self._now(), MetricsData()
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for target, client in self._checks:
                 group.create_task(self._check(target, client))
         self._metrics.emit(message, now, self._started)

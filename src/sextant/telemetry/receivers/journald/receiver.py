@@ -9,7 +9,6 @@ from typing import Final
 
 import orjson
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -93,7 +92,7 @@ class Journald:
         async with started_program(*command, stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe) as process:
             assert process.stdout is not None
             assert process.stderr is not None
-            async with TaskGroup() as group:
+            async with asyncio.TaskGroup() as group:
                 group.create_task(self._read(process.stdout))
                 while text := await process.stderr.read(_READ_BYTES):
                     self._settings.logger.error("journalctl says: %s", text.decode(errors="replace").strip())

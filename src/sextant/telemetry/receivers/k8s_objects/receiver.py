@@ -183,6 +183,6 @@ class K8sObjects(Sliced):
 def _load(path: Path) -> dict[str, str]:
     try:
         found = orjson.loads(path.read_bytes())
-    except (FileNotFoundError, orjson.JSONDecodeError):
+    except FileNotFoundError, orjson.JSONDecodeError:
         return {}
     return found if isinstance(found, dict) else {}

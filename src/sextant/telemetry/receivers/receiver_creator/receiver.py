@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
-from sextant.foundation._cancellation import TaskGroup
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -90,7 +89,7 @@ class ReceiverCreator:
 
     async def _follow(self, observer: Observer) -> None:
         served: dict[str, _Served] = {}
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             async for endpoints in observer.endpoints():
                 for gone in served.keys() - {endpoint["id"] for endpoint in endpoints}:
                     await self._change(served.pop(gone), [], group)
@@ -100,7 +99,7 @@ class ReceiverCreator:
                         known.endpoint = endpoint
                         await self._change(known, list(self._wanted(endpoint)), group)
 
-    async def _change(self, served: _Served, wanted: list[_Wanted], group: TaskGroup) -> None:
+    async def _change(self, served: _Served, wanted: list[_Wanted], group: asyncio.TaskGroup) -> None:
         if wanted == served.wanted:
             return
         for task in served.tasks:

@@ -56,7 +56,7 @@ def encode_logs(entries: list[Entry], scope: str = "") -> bytes:
     for entry in with_checkpoints(entries, CHEAP_ITEMS):
         try:
             request.add(entry)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             request.add(sanitized(entry))
     return request.encoded()
 

@@ -78,7 +78,7 @@ def _split(line: str) -> tuple[str, dict[str, Any], str]:
             break
         try:
             found, after = decoder.raw_decode(line, end + 1)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         if after == len(line) or line[after] == "\n":
             return line[:end], found, line[after:].strip()
