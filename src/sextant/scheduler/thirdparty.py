@@ -47,7 +47,7 @@ class GuardedPlugin(Plugin):
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         answer = self._call("score", pod, columns, feasible)
         with self._blamed("score"):
-            scores = np.where(feasible, _per_slot(answer, np.float64, columns), 0.0)
+            scores: Numbers = np.where(feasible, _per_slot(answer, np.float64, columns), 0.0)
             wrong = scores[~((scores >= 0) & (scores <= MAX_NODE_SCORE))]
             if len(wrong):
                 raise ValueError(f"score {wrong[0]:g} is not in the range of [0, {MAX_NODE_SCORE}]")

@@ -100,8 +100,8 @@ class HistogramSummation:
         batch = self._added(batch, terms, is_term & ~is_blocked)
         next_layouts = needed[is_blocked.argmax(axis=0), np.arange(len(groups))]
         for layout, number in layouts.items():
-            if len(rows := (next_layouts == number).nonzero()[0]):
-                yield from batch.take(rows).converted(layout) if number else [batch.take(rows)]
+            if len(chosen := (next_layouts == number).nonzero()[0]):
+                yield from batch.take(chosen).converted(layout) if number else [batch.take(chosen)]
 
     def _added(self, batch: _Batch, terms: HistogramCells, is_added: Bools) -> _Batch:
         """Add a matrix of terms, which has a column for each sum."""

@@ -27,7 +27,8 @@ class Slices(NamedTuple):
         """Copy the slices of a contiguous vector into a matrix. What follows the end of a slice is arbitrary."""
         width = self.counts.item(0)
         if self.firsts.max() + width > len(source):
-            return source.take(self.firsts[:, np.newaxis] + np.arange(width), mode="clip")
+            clipped: NDArray[Any] = source.take(self.firsts[:, np.newaxis] + np.arange(width), mode="clip")
+            return clipped
         shape, strides = (len(source) - width + 1, width), (source.itemsize, source.itemsize)
         rows: NDArray[Any] = np.ndarray(shape, source.dtype, source, 0, strides)[self.firsts]
         return rows

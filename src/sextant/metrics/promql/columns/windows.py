@@ -51,7 +51,8 @@ class ColumnWindows:
         """Pick from each series of the matrix ``source`` the values at ``positions``. Invalid ones give any value."""
         if len(positions) == 1:
             return source.take(positions.ravel(), axis=1, mode="clip")
-        return source.take(positions + _row_starts(source), mode="clip")
+        picked: NDArray[Any] = source.take(positions + _row_starts(source), mode="clip")
+        return picked
 
     def of_rows(self, rows: Ints) -> "ColumnWindows":
         """Return the windows of the series at the ascending indexes ``rows``."""

@@ -92,7 +92,7 @@ def encode_xor(times: Times, values: Values, counts: Int64Array) -> tuple[bytes,
 
 def _encode_batch(times: Times, values: Numbers, firsts: Int64Array, counts: Int64Array) -> tuple[bytes, Int64Array]:
     """Return the concatenated chunks whose samples begin at ``firsts``, and the size of each."""
-    rows = np.arange(max(2, counts.max()))[:, np.newaxis]
+    rows = np.arange(max(2, int(counts.max())))[:, np.newaxis]
     samples = np.minimum(firsts + rows, firsts + counts - 1)
     time_codes = _time_codes(times.take(samples), counts)
     value_codes = _value_codes(values.take(samples))
