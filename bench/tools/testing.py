@@ -26,7 +26,7 @@ _ENVTEST_LABELS = {
     "start": "Start of envtest, with controllers and a node",
     "total": "A program that starts and stops envtest, with controllers and a node",
 }
-_MODULE = "module start\n\ngo 1.26.0\n\nrequire sigs.k8s.io/controller-runtime v0.25.3\n"
+_MODULE = "module start\n\ngo 1.27.0\n\nrequire sigs.k8s.io/controller-runtime v0.25.3\n"
 _PROGRAM = """package main
 
 import (

@@ -45,7 +45,7 @@ def first_block(page, language):
 
 @pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
 def test_the_check_after_installing(tmp_path):
-    output = typed("sextant doctor", tmp_path).stdout.replace(platform.python_version(), "3.11.7")
+    output = typed("sextant doctor", tmp_path).stdout.replace(platform.python_version(), "3.14.8")
     assert_shown("install.md", "sextant doctor", re.sub(r"/\S+/runc", "/usr/sbin/runc", output))
 
 

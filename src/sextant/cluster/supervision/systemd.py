@@ -78,7 +78,7 @@ def require_startable() -> None:
         if match := _USER_CONTENT.search(label):
             raise SextantError(
                 f"SELinux does not let systemd start {path}, which has the type {match[1]}: install Sextant and its "
-                "Python outside home folders, as in an environment from '/usr/bin/python3 -m venv /opt/sextant'"
+                "Python outside home folders, as in an environment from 'python3.14 -m venv /opt/sextant'"
             )
 
 
