@@ -11,6 +11,7 @@ import platform
 import re
 import shutil
 import subprocess
+import sysconfig
 import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -24,9 +25,13 @@ CACHE = wheels.CACHE / "vm"
 HOST_ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 KEPT_VERSIONS = 3
 DIES_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
-BASE_PACKAGES = "systemd,systemd-sysv,udev,dbus,kmod,python3,python3-venv,runc,nftables,iproute2,apparmor"
+BASE_PACKAGES = "systemd,systemd-sysv,udev,dbus,kmod,python3,runc,nftables,iproute2,apparmor"
 BINFMT = Path("/usr/lib/binfmt.d/qemu-aarch64.conf")
+PYTHON = sysconfig.get_python_version()
+"""Other machines get the Python version of the tests, so that a wheel compiled here fits them."""
+CONDA = "micromamba create -q -y --always-copy --no-pyc --override-channels -c conda-forge"
 
+_CONDA_PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 _ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
 # Since Linux 6.7 the handler is removed with the last mount of binfmt_misc. Under systemd it is registered already.
 # QEMU's default processor authenticates pointers, which makes Debian 13's programs four times slower.
@@ -48,6 +53,15 @@ mkdir merged && mount -t overlay -o "lowerdir=$lower" none merged
 cp merged/boot/vmlinuz-* vmlinuz && cp merged/boot/initrd.img-* initrd
 mke2fs -q -t ext4 -E lazy_itable_init=0,assume_storage_prezeroed=1 -d merged disk.img 12G
 """
+
+
+def python_installation(folder: str, architecture: str = HOST_ARCHITECTURE) -> str:
+    """Return the host's command that puts conda-forge's Python and pip at ``/opt/python`` of the root in a folder.
+
+    The folder is relative to the command's working directory. Debian's own Python is too old for Sextant.
+    """
+    prefixes = f'--prefix "$PWD/{folder}/opt/python" --relocate-prefix /opt/python'
+    return f"{CONDA} --platform {_CONDA_PLATFORMS[architecture]} {prefixes} python={PYTHON} pip"
 
 
 @dataclass(frozen=True)

@@ -2,8 +2,6 @@
 
 import functools
 import os
-import platform
-import shlex
 import shutil
 import sys
 import tomllib
@@ -12,11 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.wheels import ROOT, build_inputs, built_wheel
-from tests.vm.layers import BINFMT, HOST_ARCHITECTURE, Root
+from tests.vm.layers import BINFMT, HOST_ARCHITECTURE, Root, python_installation
 
 SETUP = Path(__file__).with_name("setup")
 QEMU = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
-PYTHONS = {"bookworm": (3, 11), "trixie": (3, 13)}
 
 
 @dataclass(frozen=True)
@@ -36,14 +33,14 @@ class Profile:
 
     @property
     def is_compiled(self) -> bool:
-        """Whether the wheel is built with a C compiler, which takes too long under emulation."""
+        """Whether the wheel is compiled, which the host does only for its own architecture."""
         return self.architecture == HOST_ARCHITECTURE and os.environ.get("SEXTANT_NATIVE") != "0"
 
     def why_not(self) -> str:
         """Return why this host cannot run the profile; "" if it can."""
         if sys.platform != "linux" or os.geteuid() != 0 or HOST_ARCHITECTURE != "amd64":
             return "virtual machines are built as root on x86-64 Linux"
-        programs = ("debootstrap", "mke2fs", "setpriv", "unshare", QEMU[self.architecture])
+        programs = ("debootstrap", "micromamba", "mke2fs", "setpriv", "unshare", QEMU[self.architecture])
         missing = [name for name in programs if shutil.which(name) is None]
         missing += ["qemu-user-static"] if self.architecture == "arm64" and not BINFMT.exists() else []
         return f"not installed: {', '.join(missing)}" if missing else ""
@@ -51,25 +48,20 @@ class Profile:
     def build(self) -> Root:
         """Return the machine's root file system, with the checkout's Sextant installed."""
         stock = _with_setup(Root.bootstrap(self.suite, self.architecture), "stock")
-        wheel = self._wheel(stock)
+        with_python = stock.extended_by_host("python", python_installation("layer", self.architecture))
+        wheel = self._wheel(with_python)
         files = {wheel.name: wheel.read_bytes(), **_read(ROOT.glob("examples/01-hello/**/*"))}
-        installed = _with_setup(_with_setup(stock, "dependencies", _requirements()), "install", files)
+        installed = _with_setup(_with_setup(with_python, "dependencies", _requirements()), "install", files)
         installed = functools.reduce(_with_setup, self.data, installed)
         return functools.reduce(_with_setup, self.setups, stock).merged(installed)
 
-    def _wheel(self, stock: Root) -> Path:
-        """Build the wheel as ``pip install .`` does, for the machine's Python. The compiler stays out of the guest."""
+    def _wheel(self, with_python: Root) -> Path:
+        """Return the wheel that ``pip install .`` builds: on the host, or in this root, which has no compiler."""
         if given := os.environ.get("SEXTANT_VM_WHEEL"):
             return Path(given)
-        script, builder = _script("wheel"), stock
         if self.is_compiled:
-            host = (platform.freedesktop_os_release().get("VERSION_CODENAME"), sys.version_info[:2])
-            if host == (self.suite, PYTHONS[self.suite]):
-                return built_wheel()
-            builder = _with_setup(stock, "compiler")
-            if level := os.environ.get("SEXTANT_NATIVE_OPTIMIZATION"):
-                script = f"export SEXTANT_NATIVE_OPTIMIZATION={shlex.quote(level)}\n{script}"
-        (wheel,) = builder.extended("wheel", script, _read(build_inputs())).layers[-1].glob("wheels/*.whl")
+            return built_wheel()
+        (wheel,) = _with_setup(with_python, "wheel", _read(build_inputs())).layers[-1].glob("wheels/*.whl")
         return wheel
 
 

@@ -1,1 +1,0 @@
-apt_install gcc libc6-dev python3-dev
