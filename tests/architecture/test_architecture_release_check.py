@@ -119,22 +119,22 @@ def test_every_virtual_machine_has_a_step():
 
 
 def test_a_step_says_from_which_commit_its_wheel_is(record, monkeypatch):
-    scripts = {"wheels": 'cd "$RECORD"; mkdir dist; touch dist/a-cp311-b.whl', "user": "use_wheel WHEEL cp311"}
+    scripts = {"wheels": 'cd "$RECORD"; mkdir dist; touch dist/a-cp314-b.whl', "user": "use_wheel WHEEL cp314"}
     assert main(["user"], scripts) == 1
     assert main(["wheels"], scripts) == 0
     monkeypatch.setattr(release_check, "clean_commit", lambda: "def5678")
     assert main(["user"], scripts) == 0
-    assert "a-cp311-b.whl is from the step wheels, passed at abc1234" in (record / "user/log.txt").read_text()
+    assert "a-cp314-b.whl is from the step wheels, passed at abc1234" in (record / "user/log.txt").read_text()
 
 
 def test_each_result_names_what_has_changed_since_the_oldest_code_that_it_tested(record, monkeypatch, capsys):
     changes = {"abc1234": ["src/sextant/store/disk/frame.py", "src/sextant/store/log.py", "docs/a.md"], "def5678": []}
     monkeypatch.setattr(release_check, "changed_since", changes.get)
-    wheels = 'cd "$RECORD"; mkdir dist; touch dist/a-cp311-b.whl'
+    wheels = 'cd "$RECORD"; mkdir dist; touch dist/a-cp314-b.whl'
     main([], {"wheels": wheels, "resumed": "false", "repeated": "false"})
     Results(record / "resumed").add_pass("tests/a.py::test_a")
     monkeypatch.setattr(release_check, "clean_commit", lambda: "def5678")
-    main([], {"wheels": wheels, "resumed": "true", "user": "use_wheel WHEEL cp311", "repeated": "true"})
+    main([], {"wheels": wheels, "resumed": "true", "user": "use_wheel WHEEL cp314", "repeated": "true"})
     said = [line.partition("; changed since: ")[2] for line in capsys.readouterr().out.splitlines()[-5:-1]]
     assert said == [*["docs sextant.store"] * 3, "nothing"]
 

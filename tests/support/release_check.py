@@ -19,11 +19,11 @@ from pathlib import Path
 from sextant import __version__
 from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since
 from tests.support.resuming import Results
-from tests.vm.layers import HOST_ARCHITECTURE
+from tests.vm.layers import HOST_ARCHITECTURE, PYTHON
 from tests.vm.profiles import ALL_PROFILES, Profile
-from tests.vm.profiles import PYTHONS as GUEST_PYTHONS
 
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+PYTHONS = ("3.14", "3.15")
+WHEEL_TAG = f"cp{PYTHON.replace('.', '')}"
 SYSTEM_PACKAGES = {"vm-arm64": ["qemu-system-arm", "qemu-user-static"]}
 INTERRUPTED = 128 + signal.SIGINT
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -66,7 +66,7 @@ use_wheel() {
 def steps() -> dict[str, str]:
     """Return each step's script by its name. Bash runs it after ``FUNCTIONS``, with the step's folder in ``RECORD``."""
     peers = " ".join(group for groups in PEERS.values() for group in groups)
-    other_pythons = [version for version in PYTHONS if not sys.version.startswith(f"{version}.")]
+    other_pythons = [version for version in PYTHONS if version != PYTHON]
     return {
         "static": "prepare; SEXTANT_LONG=0 make check PYTEST_FLAGS=--strict-skips",
         "site": "make site",
@@ -81,21 +81,14 @@ def steps() -> dict[str, str]:
         """,
         "sources": "prepare; resume_tests --tier all --of-compiled-modules",
         **{f"python-{version}": python_step(version) for version in other_pythons},
-        "python-debian": """
-            prepare
-            scripts/install/install_system_packages.sh python3-venv
-            make -s PY=/usr/bin/python3 VENV=.venv-debian .venv-debian/.stamp
-            scripts/install/install_peers.sh .venv-debian/bin/python python-packages
-            PYTHON=.venv-debian/bin/python resume_tests --tier quick --ignore tests/released
-        """,
         "windows": """
             prepare
             export SEXTANT_WINE_DRIVE=$RECORD SEXTANT_LONG=0
             "$PYTHON" -m tests.support.wine -m pytest -q --portable --timeout=300 --resume=D:/
         """,
         "wheels": 'rm -rf "$RECORD/dist"; make dist; cp -r dist "$RECORD"',
-        "bare-debian": """
-            use_wheel SEXTANT_BARE_WHEEL cp311
+        "bare-debian": f"""
+            use_wheel SEXTANT_BARE_WHEEL {WHEEL_TAG}
             prepare
             run_tests tests/e2e/test_e2e_install_bare.py -k 'charts and wheel'
         """,
@@ -113,8 +106,7 @@ def machine_step(profile: Profile) -> str:
     machine = f"vm-{profile.name}"
     lines = []
     if profile.architecture == HOST_ARCHITECTURE:  # `make dist` compiles for no other
-        major, minor = GUEST_PYTHONS[profile.suite]
-        lines.append(f"use_wheel SEXTANT_VM_WHEEL cp{major}{minor}")
+        lines.append(f"use_wheel SEXTANT_VM_WHEEL {WHEEL_TAG}")
     lines.append(f"scripts/install/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
     lines.append(f"run_tests tests/vm --tier all -k '{profile.name}] or [{profile.name}-' --capture=tee-sys")
     return "\n".join(lines)
