@@ -1,4 +1,4 @@
-"""README's first screen, word for word, and the same path from a wheel, with only python3, pip, make and curl.
+"""README's first screen, word for word, and the same path from a wheel, with only Python, pip, make and curl.
 
 The machine is a small Debian made for the test, with a network and processes of its own. What it downloads comes by the
 ways that are set up here: variables and files of package clients are taken over.
@@ -27,9 +27,11 @@ from tests.support.demos import ROOT, first_screen, later_screens, matches
 from tests.support.package_clients import copy_client_settings
 from tests.support.peers import peer
 from tests.support.wheels import CACHE
+from tests.vm.layers import python_installation
 
-PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
-PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
+PACKAGES = "make,curl,ca-certificates"
+PROGRAMS = ("debootstrap", "micromamba", "slirp4netns", "unshare", "chroot")
+PATH = "/opt/python/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CHECKOUT = "root/bücher/sextant"
 MARKER = "@@@ next step @@@"
 NO_BUILD_TOOLS = "if command -v cc gcc clang npm node; then exit 1; fi"
@@ -70,9 +72,10 @@ pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.skipif(bool(why_no
 
 
 def cached_debian() -> Path:
-    """Return a minimal Debian. It is made once a month, or when the packages to include have changed."""
+    """Return a minimal Debian with Python. It is made once a month, or when the packages to include have changed."""
     words = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm"]
-    digest = hashlib.sha256(f"{words} {datetime.now(UTC):%Y-%m}".encode()).hexdigest()[:16]
+    add_python = python_installation("partial")
+    digest = hashlib.sha256(f"{words} {add_python} {datetime.now(UTC):%Y-%m}".encode()).hexdigest()[:16]
     (folder := CACHE / "bare-debian").mkdir(parents=True, exist_ok=True)
     with (CACHE / "bare-debian.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -83,6 +86,7 @@ def cached_debian() -> Path:
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             if done.returncode:
                 pytest.skip(f"debootstrap cannot make a Debian here: {done.stdout[-300:]}{done.stderr[-300:]}")
+            subprocess.run(["sh", "-c", add_python], cwd=folder, check=True)
             (folder / "partial").rename(folder / digest)
     return folder / digest
 
@@ -106,7 +110,7 @@ def debian(tmp_path: Path) -> Iterator[Path]:
 def booted(debian: Path, script: list[str]) -> Iterator[subprocess.Popen[str]]:
     """Boot the Debian, and start the script's lines there."""
     (debian / "root/first-screen.sh").write_text("\n".join(["exec 2>&1 </dev/null", *script]))
-    variables = copy_client_settings(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
+    variables = copy_client_settings(debian) | {"PATH": PATH, "HOME": "/root"}
     machine = subprocess.Popen(
         ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", START, "sh", str(debian)],
         env=variables,
@@ -131,7 +135,7 @@ def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
 
 
 def add_wheel(debian: Path) -> None:
-    """Put the pure wheel into /opt, or the one for Python 3.11 that ``SEXTANT_BARE_WHEEL`` names."""
+    """Put the pure wheel into /opt, or the one that ``SEXTANT_BARE_WHEEL`` names."""
     if given := os.environ.get("SEXTANT_BARE_WHEEL"):
         shutil.copy(given, debian / "opt")
         return
