@@ -14,11 +14,18 @@ from tests.support.meshes import world_of
 
 
 @pytest.fixture
-def checked(monkeypatch):
+def all_have_asked():
+    """Checks wait for this event, since one that ends at once would leave its queue before the next login comes."""
+    return threading.Event()
+
+
+@pytest.fixture
+def checked(monkeypatch, all_have_asked):
     """The passwords in the order of their checks. Only "right" is right."""
     seen, lock = [], threading.Lock()
 
     def matches(password, _hashed):
+        assert all_have_asked.wait(60)
         with lock:
             seen.append(password)
         return password == b"right"
@@ -28,13 +35,14 @@ def checked(monkeypatch):
 
 
 @pytest.fixture
-def login(checked):
+def login(checked, all_have_asked):
     users = secret("users", {"auth": "ann:{SHA}" + "A" * 27 + "="})
     users["metadata"]["uid"] = "u"
     sites = [ingress(name, host=f"{name}.test", auth_type="basic", auth_secret="users") for name in ("busy", "quiet")]
     service = BasicAuthService(world_of(ingress_class(), users, *sites))
 
     async def status_of(site, password):
+        asyncio.get_running_loop().call_soon(all_have_asked.set)  # after the first step of each gathered login
         context = {"namespace": "default", "ingress": site, "secret_uid": "u"}
         attributes = {
             "request": {"http": {"headers": [{"key": "authorization", "value": basic_header("ann", password)}]}},
