@@ -54,6 +54,8 @@ NOT_FOR_COMPILING = ("click", "cryptography", "dnspython", "lxml", "numpy", "pco
 MODULE_BODY = re.compile(rb"^char CPyDef_\w+__top_level__\(void\) \{", re.MULTILINE)
 UNOPTIMIZED = rb'__attribute__((optimize("O0"))) \g<0>'
 """A module's body runs once, and bodies are a sixth of the C code."""
+DEPRECATED_THROW = b"PyObject_CallFunctionObjArgs(_m, type, value, traceback, NULL)"
+"""How mypyc's runtime passes an exception on to an awaited coroutine: https://github.com/mypyc/mypyc/issues/1214."""
 WORK = Path("build/mypyc")
 LIBRARY = "sextant"
 """What the compiled modules share is in the extension module ``sextant__mypyc``."""
@@ -201,6 +203,7 @@ def _compile(modules: list[str]) -> dict[str, Path]:
     cache = Path(os.environ.get("SEXTANT_NATIVE_CACHE") or WORK / "cache")
     cache.mkdir(parents=True, exist_ok=True)
     extensions = _translate([f"src/{module.replace('.', '/')}.py" for module in modules])
+    _mend_throw()
     library = extensions[0]  # the others only import their module from it
     is_gcc = _is_gcc()
     library.sources = _translation_units(library.sources, is_gcc)
@@ -218,6 +221,12 @@ def _compile(modules: list[str]) -> dict[str, Path]:
         str(Path(path).relative_to(command.build_lib)): Path(path)
         for path in (command.get_ext_fullpath(extension.name) for extension in extensions)
     }
+
+
+def _mend_throw() -> None:
+    """Call ``throw`` with one argument. With three it warns, so under ``-W error`` no task could be cancelled."""
+    runtime = WORK / "c" / "misc_ops.c"
+    runtime.write_bytes(runtime.read_bytes().replace(DEPRECATED_THROW, b"PyObject_CallOneArg(_m, value)"))
 
 
 def _translation_units(sources: list[str], is_gcc: bool) -> list[str]:
