@@ -22,10 +22,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.wheels import ROOT, copy_build_inputs
-from tests.vm.layers import CACHE, DIES_WITH_PARENT, HOST_ARCHITECTURE, Root
+from tests.vm.layers import CACHE, CONDA, DIES_WITH_PARENT, HOST_ARCHITECTURE, PYTHON, Root
 from tests.vm.profiles import SETUP
 
-PYTHON = "3.12"
 DRIVE_C, DRIVE_D = "/wine/drive_c", "/drive_d"
 CHECKOUT = f"{DRIVE_C}/{ROOT.name}"
 
@@ -40,7 +39,6 @@ _VARIABLES = {
     "PYTHONPYCACHEPREFIX": r"C:\bytecode",
 }
 _WINE, _WINESERVER = "/usr/lib/wine/wine64", "/usr/lib/wine/wineserver64"
-_CONDA = "micromamba create -q -y --always-copy --no-pyc --platform win-64 --override-channels -c conda-forge"
 _BOOT = f"""
 ip link set lo up
 overlay() {{
@@ -86,7 +84,8 @@ def root_with_dependencies() -> Root:
     root = Root.bootstrap("trixie", "amd64")
     root = root.extended("wine", (SETUP / "functions.sh").read_text() + "apt_install wine wine64")
     root = root.extended("wine-prefix", f"mkdir -p {DRIVE_C}\n{_under_wine('wineboot --init')}")
-    root = root.extended_by_host("wine-python", f'{_CONDA} -p "$PWD/layer{DRIVE_C}/Python" python={PYTHON}')
+    python = f'{CONDA} --platform win-64 --prefix "$PWD/layer{DRIVE_C}/Python" python={PYTHON} pip'
+    root = root.extended_by_host("wine-python", python)
     environment = _under_wine(r"'C:\Python\python.exe' -m venv 'C:\My Environment'")
     root = root.extended("wine-environment", f"rm /wine/dosdevices/z:\n{environment}")
     dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
