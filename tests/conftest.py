@@ -78,6 +78,10 @@ settings.load_profile("fixed")
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis says this of its own generator on Python 3.14, when the collector shows it no referrer.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+    # Python 3.15 says this of protobuf's json_format, which reads both alphabets of base64 as the URL-safe one.
+    config.addinivalue_line("filterwarnings", "ignore:invalid character:FutureWarning:google.protobuf.json_format")
+    # Tests fork beside the thread of pytest-xdist. Before Python 3.15 this warning could not become an error.
+    config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")
     if config.getoption("hypothesis_profile") != "explore":
         # Hypothesis parses every imported source file for constants to draw, and has no setting against it. That is
         # slow, and makes the examples depend on the tests that ran before.

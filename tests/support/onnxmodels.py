@@ -11,6 +11,7 @@ from sextant.addons.inference.server import InferenceServer
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.client import HttpClient
 
+pytest.importorskip("onnxruntime", reason="onnxruntime is not installed")
 parser = pytest.importorskip("onnx.parser")
 
 

@@ -4,6 +4,7 @@ With that option, a skip that ``EXPECTED`` does not list is a failure. CI uses i
 or a release missing from the history cannot pass unnoticed.
 """
 
+import sys
 from fnmatch import fnmatchcase
 
 import pytest
@@ -34,6 +35,8 @@ EXPECTED = [
     # Covered by another test.
     ("*/test_docs_demos.py", "today's page is new or shows the same, and is run"),
 ]
+if sys.version_info >= (3, 15):  # it has no build for this Python
+    EXPECTED.append(("*", "onnxruntime is not installed"))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

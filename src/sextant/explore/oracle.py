@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from os.path import commonprefix
+from itertools import takewhile
 
 from sextant.explore.canonical import Fields, Names, State, canonical_state
 from sextant.explore.faults import STALE_VIEWS, Fault, Kind
@@ -179,8 +179,9 @@ def _written_objects(run: Record) -> Iterator[Lifetime]:
 def _diff_lines(id_: ObjectId, path: str, expected: Sequence[Fields], actual: Sequence[Fields]) -> Iterator[str]:
     """Yield a field's clean and actual value, one line each. Long values are cut around their first difference."""
     sides = {"-": _values(expected, path), "+": _values(actual, path)}
-    common = commonprefix([", ".join(values) for values in sides.values()])  # noqa: RUF071 - text, not paths
-    start = max(len(common) - _MAX_SHOWN_LENGTH // 2, 0)
+    clean, faulty = (", ".join(values) for values in sides.values())
+    common_length = sum(takewhile(bool, map(str.__eq__, clean, faulty, strict=False)))
+    start = max(common_length - _MAX_SHOWN_LENGTH // 2, 0)
     for sign, values in sides.items():
         if not values:
             shown = "(absent)"

@@ -49,7 +49,8 @@ def parse_logins(header: str) -> dict[str, Credentials]:
 
 
 def _decode_header(header: str, target: type[Target]) -> Target:
+    standard = header.replace("-", "+").replace("_", "/")  # clients use either alphabet
     try:
-        return decode(base64.urlsafe_b64decode(f"{header}=="), target)
+        return decode(base64.b64decode(f"{standard}=="), target)
     except ValueError, InvalidParameterError:
         return decode(b"", target)  # as in Docker: clients send placeholders where they have no login

@@ -42,8 +42,8 @@ def read_bytes(value: object) -> bytes:
     """Read base64 in either alphabet, with or without padding."""
     if not isinstance(value, str):
         raise unexpected(value, "a string in base64")
-    text = value.encode()
-    return base64.urlsafe_b64decode(text + b"=" * (4 - len(text) % 4))
+    text = value.encode().replace(b"-", b"+").replace(b"_", b"/")
+    return base64.b64decode(text + b"=" * (4 - len(text) % 4))
 
 
 def read_bool(value: object) -> bool:

@@ -21,20 +21,20 @@ from sextant._project.sources.languages.template import (
 )
 from sextant._project.sources.python_project import BUILD_FILES, PORT, NeedsShellError, PythonProject
 
-_OLDEST_MINOR, _NEWEST_MINOR = 7, 14
+_OLDEST_MINOR, _NEWEST_MINOR = 7, 15
 _FIRST_RELEASES = {
     # A package's first release for each of Python 3.8, 3.9 and so on: the first with wheels, or that can be imported.
-    "cffi": "1.13.0 1.14.3 1.15.0 1.15.1 1.16.0 1.17.0 2.0.0",
-    "django": "2.0 2.0 2.1 2.1 3.2 4.1 4.1",
-    "greenlet": "0.4.15 0.4.17 1.1.0 1.1.3 3.0.0 3.1.0 3.2.3",
-    "lxml": "4.4.1 4.5.2 4.6.3 4.9.1 4.9.3 5.3.0 6.0.1",
-    "numpy": "1.17.3 1.19.3 1.21.2 1.23.2 1.26.0 2.1.0 2.3.2",
-    "pandas": "0.25.2 1.1.3 1.3.3 1.5.0 2.1.1 2.2.3 2.3.3",
-    "pillow": "6.2.1 8.0.0 8.3.2 9.2.0 10.0.0 10.4.0 11.3.0",
-    "psycopg2-binary": "2.8.4 2.8.6 2.9.1 2.9.5 2.9.9 2.9.10 2.9.11",
-    "pydantic-core": "0.1.0 0.1.0 0.1.0 0.7.0 2.1.2 2.20.0 2.35.0",
-    "scikit-learn": "0.22 0.24.0 1.0.2 1.1.3 1.3.1 1.5.2 1.7.2",
-    "uvloop": "0.14.0 0.15.0 0.16.0 0.17.0 0.18.0 0.21.0 0.22.1",
+    "cffi": "1.13.0 1.14.3 1.15.0 1.15.1 1.16.0 1.17.0 2.0.0 2.1.0",
+    "django": "2.0 2.0 2.1 2.1 3.2 4.1 4.1 4.1",
+    "greenlet": "0.4.15 0.4.17 1.1.0 1.1.3 3.0.0 3.1.0 3.2.3 3.5.1",
+    "lxml": "4.4.1 4.5.2 4.6.3 4.9.1 4.9.3 5.3.0 6.0.1 6.1.2",
+    "numpy": "1.17.3 1.19.3 1.21.2 1.23.2 1.26.0 2.1.0 2.3.2 2.5.2",
+    "pandas": "0.25.2 1.1.3 1.3.3 1.5.0 2.1.1 2.2.3 2.3.3 3.0.6",
+    "pillow": "6.2.1 8.0.0 8.3.2 9.2.0 10.0.0 10.4.0 11.3.0 12.3.0",
+    "psycopg2-binary": "2.8.4 2.8.6 2.9.1 2.9.5 2.9.9 2.9.10 2.9.11 2.9.13",
+    "pydantic-core": "0.1.0 0.1.0 0.1.0 0.7.0 2.1.2 2.20.0 2.35.0 2.48.0",
+    "scikit-learn": "0.22 0.24.0 1.0.2 1.1.3 1.3.1 1.5.2 1.7.2 1.9.1",
+    "uvloop": "0.14.0 0.15.0 0.16.0 0.17.0 0.18.0 0.21.0 0.22.1 0.23.0",
 }
 _WITHOUT_WHEELS = ("mysqlclient", "psycopg2")
 _OWN = f"{sys.version_info.major}.{sys.version_info.minor}"

@@ -49,8 +49,8 @@ def _import_current(name: str) -> ModuleType:
     loaded = sys.modules.get(name)
     if loaded is not None and _sources.get(name, source := _source_of(loaded)) != source:
         del sys.modules[name]
-        if cached := getattr(loaded, "__cached__", None):  # it is trusted by size and by the second of the last change
-            Path(cached).unlink(missing_ok=True)
+        if loaded.__spec__ and loaded.__spec__.cached:  # it is trusted by size and by the second of the last change
+            Path(loaded.__spec__.cached).unlink(missing_ok=True)
     importlib.invalidate_caches()
     module = importlib.import_module(name)
     _sources[name] = _source_of(module)
