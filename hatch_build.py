@@ -78,6 +78,9 @@ class NativeBuildHook(BuildHookInterface[Any]):
     PLUGIN_NAME = "custom"
 
     def dependencies(self) -> list[str]:
+        # pip compares the versions only after a build, which would fail on the sources' syntax
+        if (version := sysconfig.get_python_version()) not in self.metadata.core.python_constraint:
+            sys.exit(f"Sextant needs Python {self.metadata.core.requires_python}, and this is {version}")
         # the types of what the modules import decide what their code becomes
         tools = self.metadata.core.optional_dependencies["compile"]
         imported = [text for text in self.metadata.core.dependencies if not text.startswith(NOT_FOR_COMPILING)]
@@ -149,7 +152,7 @@ def _missing_tool() -> str:
     compiler = _compiler_command()[0]
     if shutil.which(compiler) is None:
         return f"the C compiler {compiler}"
-    return "" if Path(sysconfig.get_path("include"), "Python.h").exists() else "Python.h (python3-dev)"
+    return "" if Path(sysconfig.get_path("include"), "Python.h").exists() else "Python.h"
 
 
 def _notify(cause: str) -> None:

@@ -66,7 +66,7 @@ def pip_command() -> list[str]:
         return [sys.executable, "-m", "pip"]
     if wheels := bundled_pip():
         return [sys.executable, f"{wheels[0]}/pip"]
-    sys.exit(f"{sys.executable} has no pip: install the package python3-pip")
+    sys.exit(f"{sys.executable} has no pip: install its package of pip, or name another Python, as in make PY=PATH")
 
 
 def pip_settings(python: Path) -> dict[str, str]:

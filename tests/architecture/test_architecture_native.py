@@ -116,6 +116,14 @@ def test_other_systems_compile_only_on_request(system: str, monkeypatch: pytest.
     assert any(text.startswith("mypy>") for text in hook.dependencies())
 
 
+def test_an_older_python_is_refused_before_anything_is_built() -> None:
+    metadata = ProjectMetadata(str(ROOT), PluginManager())
+    hook = runpy.run_path(str(ROOT / "hatch_build.py"))["NativeBuildHook"](str(ROOT), {}, None, metadata, "", "wheel")
+    hook.dependencies.__globals__["sysconfig"] = SimpleNamespace(get_python_version=lambda: "3.13")
+    with pytest.raises(SystemExit, match=r"needs Python >=3\.14, and this is 3\.13"):
+        hook.dependencies()
+
+
 def test_the_description_for_an_index_has_no_relative_links() -> None:
     description = ProjectMetadata(str(ROOT), PluginManager()).core.readme
     assert "`sextant console` leads" in description

@@ -63,5 +63,10 @@ def test_retry_after(value, seconds):
     assert retry_after_seconds(value, now=10) == seconds
 
 
+def test_a_day_has_no_hour_24():
+    assert parse_time("2020-01-01T23:00:00Z") is not None
+    assert parse_time("2020-01-01T24:00:00Z") is None
+
+
 def test_the_end_of_time_as_go_clients_write_it():
     assert parse_time("292277025-08-18T07:12:54.999999999Z") == LAST

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.plan._custom.schemas import FoundSchema, structural
 from sextant.plan._gitops.downloads import Downloads, FetchError, location
 from sextant.plan._tools import UnavailableError
@@ -97,7 +98,7 @@ async def _read(place: str) -> bytes | None:
 
 def _read_file(path: Path) -> bytes | None:
     try:
-        return path.read_bytes() if path.is_file() else None
+        return path.read_bytes() if _presence.is_file(path) else None
     except OSError as error:
         raise UnavailableError(f"cannot read {path}: {error.strerror}") from error
 

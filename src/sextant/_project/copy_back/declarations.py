@@ -10,7 +10,7 @@ import msgspec
 
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
@@ -51,7 +51,7 @@ class Declarations:
 def may_be_declared_data(file: Path) -> bool:
     """Whether a folder above a file of this machine declares it as data, or has declarations that cannot be read."""
     try:
-        folders = [folder for folder in file.parents if (folder / FILE_NAME).exists()]
+        folders = [folder for folder in file.parents if _presence.exists(folder / FILE_NAME)]
         return any(Declarations(folder).is_data(file.relative_to(folder).as_posix()) for folder in folders)
     except OSError, DevError:  # the copy that follows reports it
         return True

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from sextant._project.errors import DevError
+from sextant.foundation import _presence
 
 
 class OutsideProjectError(DevError):
@@ -83,7 +84,7 @@ class Boundary:
                 raise DevError(f"the link {source} leads to a folder that contains it")
             for child in source.iterdir():
                 self.copy(child, destination / child.name)
-        elif source.is_file():
+        elif _presence.is_file(source):
             destination.parent.mkdir(parents=True, exist_ok=True)
             with self.open(source) as original, destination.open("wb") as copy:
                 import shutil  # noqa: PLC0415 - it loads three compression libraries, and every command loads this

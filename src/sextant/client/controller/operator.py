@@ -21,6 +21,7 @@ import sys
 import threading
 import uuid
 import warnings
+from annotationlib import Format
 from argparse import Namespace
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -697,7 +698,7 @@ def _check_signature(
     function: Callable[..., Any], count: int = 2, expected: str = "two arguments, the object and the context"
 ) -> None:
     try:
-        inspect.signature(function, follow_wrapped=False).bind(*[None] * count)
+        inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF).bind(*[None] * count)
     except TypeError as error:
         raise TypeError(f"{function!r} must take {expected}: {error}") from None
 

@@ -17,6 +17,7 @@ from sextant.cluster.port_table import port_table
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
 from sextant.cluster.wiring.listeners import network_config
 from sextant.cluster.wiring.registries import known_control_planes
+from sextant.foundation import _presence
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.foundation.files import write_if_changed
 from sextant.images.policy.pull import CLUSTER_FILE
@@ -103,7 +104,7 @@ def _usable_kubelet_configuration(layout: Layout) -> KubeletConfiguration:
 
 def _keep_copy(file: Path, last_valid: Path) -> None:
     try:
-        if file.exists():
+        if _presence.exists(file):
             write_if_changed(last_valid, file.read_bytes())
         else:
             last_valid.unlink(missing_ok=True)

@@ -1,6 +1,7 @@
 """The decorators that turn a Python function into a user-defined PromQL function, and the code that calls it."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -78,7 +79,8 @@ def vector_function(function: Callable[..., Floats]) -> UserFunction:
 
 
 def _defined(function: Callable[..., Any], first: ValueType) -> UserFunction:
-    name, scalars = function.__name__, len(inspect.signature(function).parameters) - 2
+    name = function.__name__
+    scalars = len(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters) - 2
     if name in FUNCTIONS or name.lower() in AGGREGATORS:
         raise ValueError(f"{name} is built into PromQL: choose another name")
     try:

@@ -29,7 +29,7 @@ _LARGEST_FIELD: Final = 3 << 20
 _MOST_FIELDS: Final = 100_000
 _FIRST_TEXT: Final = "-292273086-05-16T16:47:06Z"
 _LAST_TEXT: Final = "+292277025-08-18T07:12:54.999999999Z"
-_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:\d\d)")
+_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:\d\d)")
 _NUMBER: Final = re.compile(r"[+-]?(\d[\d_]*+\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(inf|infinity)|nan", re.IGNORECASE)
 
 

@@ -402,6 +402,7 @@ async def test_archived_files_are_known_when_they_return(tmp_path: Path) -> None
         '{"time": "9999-01-01"}',
         '{"time": 1e999, "level": 1e999}',
         '{"number": 1' + "0" * 400 + "}",
+        '{"deeper": ' + "[" * 20_000 + "]" * 20_000 + "}",
         '{"deep": ' + "[" * 600 + "]" * 600 + "}",
         '{"deep": ' + "[" * 60 + "]" * 60 + "}",
     ],

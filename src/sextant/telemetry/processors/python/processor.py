@@ -4,6 +4,7 @@ import asyncio
 import importlib
 import inspect
 import sys
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
@@ -70,8 +71,8 @@ def check_parameter(function: Function, signal: Signal) -> None:
 
     """
     target = function if inspect.isroutine(function) else type(function).__call__
-    names = list(inspect.signature(function).parameters)
-    hint = get_type_hints(target).get(names[0]) if names else None
+    names = list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters)
+    hint = get_type_hints(target, format=Format.FORWARDREF).get(names[0]) if names else None
     wanted = ITEMS[signal]
     if isinstance(hint, type) and issubclass(hint, Item) and not issubclass(wanted, hint):
         raise TypeError(f"the function wants a {hint.__name__}, a pipeline of {signal} has a {wanted.__name__}")

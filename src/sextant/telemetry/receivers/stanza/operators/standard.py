@@ -25,6 +25,8 @@ from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
 from sextant.telemetry.receivers.stanza.uri import parse_uri
 
 _decode_json: Final = msgspec.json.Decoder().decode
+_MAX_DEPTH: Final = 1000
+"""Compiled functions have no recursion limit, and the parsers accept more levels than fit on the stack."""
 
 
 def text_of(value: Any, what: str) -> str:
@@ -54,18 +56,20 @@ def parse_json(text: str, *, keeps_ints: bool = False) -> Any:
         if "\\u" not in text:
             raise ValueError(str(error)) from error
         # the standard library is slower, but takes lone surrogates; `number` refuses the texts NaN and Infinity
-        return sanitize_value(_with_floats(json.loads(text, parse_constant=number), keeps_ints=keeps_ints))
-    return _with_floats(found, keeps_ints=keeps_ints)
+        return sanitize_value(_with_floats(json.loads(text, parse_constant=number), keeps_ints))
+    return _with_floats(found, keeps_ints)
 
 
-def _with_floats(value: Any, *, keeps_ints: bool) -> Any:
+def _with_floats(value: Any, keeps_ints: bool, depth: int = 0) -> Any:
     """Return ``value`` with floats for its integers, or for only the too large ones, changing maps in place."""
+    if depth > _MAX_DEPTH:
+        raise RecursionError("the value is nested too deeply")
     if isinstance(value, dict):
         for key, item in value.items():
-            if not isinstance(item, str) and (changed := _with_floats(item, keeps_ints=keeps_ints)) is not item:
+            if not isinstance(item, str) and (changed := _with_floats(item, keeps_ints, depth + 1)) is not item:
                 value[key] = changed
     elif isinstance(value, list):
-        return [_with_floats(item, keeps_ints=keeps_ints) for item in value]
+        return [_with_floats(item, keeps_ints, depth + 1) for item in value]
     elif type(value) is int and not (keeps_ints and -2 <= value >> 62 <= 1):  # that is, it fits 64 bits
         return float(value)
     return value
