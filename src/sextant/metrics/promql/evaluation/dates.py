@@ -53,7 +53,7 @@ def _day_of_year(values: Floats) -> NDArray[Any]:
 
 def _days_in_month(values: Floats) -> NDArray[Any]:
     month = (_days_and_seconds(values)[0] % _CYCLE).astype("datetime64[D]").astype("datetime64[M]")
-    days: NDArray[Any] = (month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")
+    days: NDArray[Any] = (month + np.timedelta64(1, "M")).astype("datetime64[D]") - month.astype("datetime64[D]")
     return days.astype(np.int64)
 
 
