@@ -154,22 +154,23 @@ def make_source_path_ascii(folder: Path) -> None:
             file.write_text(f"{os.path.relpath(ROOT / 'src', file.parent.resolve())}\n")
 
 
-def unlink_another_python(folder: Path) -> None:
-    """Remove the links to an environment's Python if that has another version, since ``venv`` would keep them.
-
-    Its libraries stay, for a cluster that still runs on them.
-    """
-    if not (folder / "bin" / f"python3.{sys.version_info.minor}").exists():
-        for program in (*folder.glob("bin/python*"), *folder.glob("bin/pip*")):
-            program.unlink()
+def create_environment(folder: Path) -> None:
+    """Make or renew an environment. One of another Python keeps its libraries, which a running cluster needs."""
+    programs = [*folder.glob("bin/python*"), *folder.glob("bin/pip*")]
+    if not programs or (folder / "bin" / f"python3.{sys.version_info.minor}").exists():
+        venv.create(folder, symlinks=True)
+        return
+    for program in programs:  # venv would keep them
+        program.unlink()
+    # After a rollback, the sandboxes of 0.4.0 would not find a Python that is behind a link.
+    subprocess.run([Path(sys.executable).resolve(), "-m", "venv", "--without-pip", folder], check=True)
 
 
 def main(folder: Path, extra: str) -> None:
     os.chdir(ROOT)
     os.environ["SEXTANT_NATIVE"] = "0"
     say(f"installing Sextant with the extra {extra} into {os.path.relpath(folder)}")
-    unlink_another_python(folder)
-    venv.create(folder, symlinks=True)
+    create_environment(folder)
     requirements = ["-e", f".[{extra}]"]
     if not (folder / "bin" / "pip").exists():
         requirements += bundled_pip()

@@ -1,5 +1,6 @@
 """Optional dependencies, installed through the package's extras."""
 
+import sys
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
@@ -29,6 +30,7 @@ REQUIREMENTS = {
     "kafka": "confluent-kafka>=2.16",
 }
 """The requirement of each extra, as in pyproject.toml. Installing it needs no checkout, and compiles nothing anew."""
+_PYTHON_WITHOUT_ONNX_RUNTIME = (3, 15)
 
 
 class MissingExtraError(SextantError):
@@ -41,7 +43,10 @@ def is_installed(extra: str) -> bool:
 
 def how_to_install(extra: str) -> str:
     """Return advice on installing an extra, or several that are joined by commas."""
-    return f"run {install_command([REQUIREMENTS[name] for name in extra.split(',')])}"
+    names = extra.split(",")
+    if "inference" in names and sys.version_info[:2] == _PYTHON_WITHOUT_ONNX_RUNTIME:
+        return "install Sextant on Python 3.14, since ONNX Runtime has no build for 3.15"
+    return f"run {install_command([REQUIREMENTS[name] for name in names])}"
 
 
 def missing_extra(extra: str) -> str:

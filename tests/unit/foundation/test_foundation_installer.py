@@ -79,3 +79,9 @@ def test_the_requirements_of_extras_are_those_of_the_package():
         "compile",
         "assets",
     }
+
+
+def test_no_command_is_given_for_a_library_that_this_python_cannot_have(monkeypatch):
+    monkeypatch.setattr(extras, "_PYTHON_WITHOUT_ONNX_RUNTIME", sys.version_info[:2])
+    assert extras.how_to_install("mesh,inference").startswith("install Sextant on Python 3.14")
+    assert extras.how_to_install("mesh").startswith("run ")

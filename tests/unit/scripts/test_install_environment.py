@@ -1,6 +1,5 @@
 """``scripts/install/install_environment.py``, by which the Makefile installs with uv, pip's settings and the lock."""
 
-import contextlib
 import os
 import subprocess
 import sys
@@ -53,18 +52,15 @@ def test_the_environments_own_pip_conf_counts(tmp_path, monkeypatch):
     assert pip_settings(tmp_path / "bin/python")["index-url"] == "https://install.test/simple"
 
 
-def test_an_environment_of_an_older_python_gets_this_one_and_keeps_its_libraries(tmp_path, monkeypatch):
+@pytest.mark.slow
+def test_an_environment_of_an_older_python_gets_this_one_and_keeps_its_libraries(tmp_path):
     library = tmp_path / "lib/python3.11/site-packages/orjson"
     library.mkdir(parents=True)
     (tmp_path / "bin").mkdir()
     for name in ("python", "python3", "python3.11", "pip"):
         (tmp_path / "bin" / name).symlink_to("/bin/false")
-    monkeypatch.chdir(ROOT)
-    monkeypatch.setenv("SEXTANT_NATIVE", "0")
-    monkeypatch.setattr(subprocess, "Popen", lambda _command: contextlib.nullcontext())
-    monkeypatch.setattr(install_environment, "install", lambda _python, _requirements: None)
-    install_environment.main(tmp_path, "examples")
-    assert (tmp_path / "bin/python").samefile(sys.executable)
+    install_environment.create_environment(tmp_path)
+    assert (tmp_path / "bin" / (tmp_path / "bin/python").readlink()).readlink() == Path(sys.executable).resolve()
     assert not (tmp_path / "bin/pip").exists()
     assert library.exists()
 
