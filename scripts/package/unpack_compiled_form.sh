@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Unpack the wheel that `pip install .` builds into build/ci, so that PYTHONPATH=build/ci tests what users get.
-# The tests of installation and of virtual machines with the host's Debian find the same wheel in the cache.
+# The tests of installation and of x86-64 virtual machines find the same wheel in the cache.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
