@@ -183,7 +183,8 @@ def hook(web: Kubectl) -> Iterator[str]:
     certificate, key = self_signed(["hook.default.svc"], now, owner="test", valid=timedelta(days=1))
     program = (CHECKOUT / "tests/support/pod_webhook.py").read_text()
     files = {"hook.py": program, "tls.pem": (certificate + key).decode()}
-    paths = sorted(path for path in {"/usr", "/lib", "/lib64", sys.base_prefix} if Path(path).exists())
+    prefix = str(Path(sys.base_prefix).resolve())
+    paths = sorted(path for path in {"/usr", "/lib", "/lib64", prefix} if Path(path).exists())
     volumes = [{"name": f"v{number}", "hostPath": {"path": path}} for number, path in enumerate(paths)]
     mounts = [{"name": f"v{number}", "mountPath": path} for number, path in enumerate(paths)]
     manifest = f"""
@@ -207,7 +208,7 @@ spec:
     - name: c
       image: {IMAGE}
       command: [{Path(sys.executable).resolve()}, -S, /hook/hook.py]
-      env: [{{name: LD_LIBRARY_PATH, value: {sys.base_prefix}/lib}}]
+      env: [{{name: LD_LIBRARY_PATH, value: {prefix}/lib}}]
       volumeMounts: {json.dumps([*mounts, {"name": "hook", "mountPath": "/hook"}])}
 """
     with applied(web, f"---{manifest}"):

@@ -94,7 +94,7 @@ outcome = asyncio.run(sandbox.run_sandboxed(tools, pathlib.Path(program), [argum
 print((outcome.out + outcome.err).decode())
 """
 PYTHON = Path(sys.executable).resolve()
-PYTHON_FILES = [str(PYTHON), sys.base_prefix, "/lib", "/lib64", "/usr/lib", "/etc/ld.so.cache"]
+PYTHON_FILES = [str(PYTHON), str(Path(sys.base_prefix).resolve()), "/lib", "/lib64", "/usr/lib", "/etc/ld.so.cache"]
 
 
 def write_program(path, code):
