@@ -17,6 +17,36 @@ RELEASES = {
     "last": "e772ee7d9",
 }
 """Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
+NEED_LINUX_CALLS = [RELEASES[role] for role in ("first", "second", "third")]
+LINUX_CALLS = """
+
+def _add_linux_calls():
+    import ctypes, os, signal
+
+    if hasattr(os, "pidfd_open") and hasattr(os, "RWF_DSYNC"):
+        return
+    syscall, plain_pwritev = ctypes.CDLL(None, use_errno=True).syscall, os.pwritev
+
+    def call(*arguments):
+        result = syscall(*map(ctypes.c_long, arguments))
+        if result < 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        return result
+
+    def pwritev(descriptor, buffers, offset, flags=0):
+        written = plain_pwritev(descriptor, buffers, offset)
+        if flags & os.RWF_DSYNC:
+            os.fdatasync(descriptor)
+        return written
+
+    os.RWF_DSYNC, os.pwritev = 2, pwritev
+    os.pidfd_open = lambda pid, flags=0: call(434, pid, flags)
+    signal.pidfd_send_signal = lambda pidfd, number: call(424, pidfd, number, 0, 0)
+
+
+_add_linux_calls()
+"""
+"""Those releases need what conda-forge's and uv's Pythons lack, so this is appended to their ``__init__.py``."""
 
 
 @pytest.fixture(scope="session")
@@ -68,6 +98,9 @@ def extract(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
     if commit == RELEASES["first"]:
         adapt_to_todays_cryptography(tree)
+    if commit in NEED_LINUX_CALLS:
+        with (tree / "src/sextant/__init__.py").open("a") as package:
+            package.write(LINUX_CALLS)
     return tree
 
 
