@@ -17,6 +17,7 @@ import re
 import sys
 import typing
 import warnings
+from annotationlib import Format, get_annotations
 from importlib import import_module
 from pathlib import Path
 
@@ -149,7 +150,9 @@ def missing_members(path, body, owner, renamed):
     for name, node in definitions(body):
         value = getattr(owner, name, inspect.getattr_static(owner, name, MISSING))
         if value is MISSING:
-            if not any(name in vars(base).get("__annotations__", ()) for base in getattr(owner, "__mro__", [owner])):
+            if not any(
+                name in get_annotations(base, format=Format.FORWARDREF) for base in getattr(owner, "__mro__", [owner])
+            ):
                 yield f"{path}.{name}"
         elif isinstance(node, ast.ClassDef):
             yield from missing_protocol(f"{path}.{name}", node, value)
