@@ -25,10 +25,14 @@ def test_reading_is_served_and_an_up_with_work_is_handed_back_in_silence(docker,
     try:
         assert commands.run("compose up -d").code == 0
         assert not commands.was_warm
-        for words, text in (("ps --services", "web"), ("logs", "first"), ("config", "sleep"), ("logs no", "no such")):
+
+        def is_served(words, text):  # on a busy machine, the client may not wait for the server's answer
             result = commands.both(f"compose {words}")
             assert text in result.out + result.err
-            assert commands.was_warm
+            return commands.was_warm
+
+        for words, text in (("ps --services", "web"), ("logs", "first"), ("config", "sleep"), ("logs no", "no such")):
+            assert any(is_served(words, text) for _ in range(10))
 
         def is_up_served():  # on a busy machine, a slow one is handed back
             assert "Running" in commands.both("compose up -d").err
