@@ -12,6 +12,7 @@ for name in dir(os):
     if name.startswith(("sched_", "eventfd", "EFD_", "RWF_", "posix_f", "pidfd", "memfd")) or name.endswith("xattr"):
         delattr(os, name)
 del os.fdatasync, os.O_DIRECT, os.O_PATH, os.O_TMPFILE, os.pipe2
+os.process_cpu_count = os.cpu_count  # as on a system without sched_getaffinity
 
 def audit(event, arguments):
     if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc", "/sys")):
