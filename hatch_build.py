@@ -206,7 +206,7 @@ def _compile(modules: list[str]) -> dict[str, Path]:
     cache = Path(os.environ.get("SEXTANT_NATIVE_CACHE") or WORK / "cache")
     cache.mkdir(parents=True, exist_ok=True)
     extensions = _translate([f"src/{module.replace('.', '/')}.py" for module in modules])
-    _mend_throw()
+    _replace_deprecated_throw()
     library = extensions[0]  # the others only import their module from it
     is_gcc = _is_gcc()
     library.sources = _translation_units(library.sources, is_gcc)
@@ -226,7 +226,7 @@ def _compile(modules: list[str]) -> dict[str, Path]:
     }
 
 
-def _mend_throw() -> None:
+def _replace_deprecated_throw() -> None:
     """Call ``throw`` with one argument. With three it warns, so under ``-W error`` no task could be cancelled."""
     runtime = WORK / "c" / "misc_ops.c"
     runtime.write_bytes(runtime.read_bytes().replace(DEPRECATED_THROW, b"PyObject_CallOneArg(_m, value)"))

@@ -155,7 +155,7 @@ async def test_urgent_work_does_not_wait_for_a_thread(processor):
     assert processor.log.index("urgent") == _timeslices.MAX_THREADS
 
 
-async def test_a_function_is_not_suspended_under_the_lock_of_a_cached_property(processor):
+async def test_a_function_is_not_suspended_within_a_cached_property(processor):
     class Table:
         @cached_property
         def index(self):
