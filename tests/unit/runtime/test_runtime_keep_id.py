@@ -10,6 +10,7 @@ import pytest
 
 from sextant.runtime._keep_id import ids, trees
 from sextant.runtime._keep_id.ids import ROOT, Exchange, KeptUser
+from sextant.runtime.errors import FailedPreconditionError
 from sextant.runtime.pods._kept_user_choice import FolderUser, Share, Shares, choose, folder_to_reclaim, mark_folders
 
 LAST = 65536
@@ -111,6 +112,20 @@ def test_the_sharers_of_a_volume_agree_whichever_starts_first(tmp_path, has_own_
     web, worker = Shares(folders, volumes, folder_users=users), Shares([], volumes, folder_users=users)
     chosen = {choose(APP, web, tmp_path), choose(APP, worker, tmp_path), choose(ROOT, worker, tmp_path)}
     assert chosen == {ROOT if has_own_files else APP}
+
+
+@needs_root
+def test_no_owner_changes_in_a_volume_whose_record_is_damaged(tmp_path):
+    volume = owned(tmp_path / "volume", 0)
+    own, roots = owned(volume / "own", *APP), owned(volume / "roots", 0)
+    trees.exchange(volume, APP, volume)
+    os.setxattr(volume, "user.sextant.kept-user.v1", b"{")
+    refusal = f"record of owners .* of {volume} cannot be read"
+    with pytest.raises(FailedPreconditionError, match=refusal):
+        choose(APP, Shares([], [Share(volume, is_writable=True)]), tmp_path)
+    with pytest.raises(FailedPreconditionError, match=refusal):
+        trees.exchange(volume, APP, volume)
+    assert (own.stat().st_uid, roots.stat().st_uid) == (0, 1000)
 
 
 @needs_root

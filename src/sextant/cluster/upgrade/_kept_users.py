@@ -7,6 +7,7 @@ user namespace with the node's ids may change these owners, so a child process m
 import os
 import re
 import sys
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -60,18 +61,26 @@ def _layers(layout: Layout) -> list[Path]:
     return list(layout.runtime.glob("snapshots/*"))
 
 
+def _files_of(layer: Path) -> Path:
+    return layer / "fs" if (layer / "work").exists() else layer / "rootfs"
+
+
 def _restore_as_root(layout: Layout, *, node_runs: bool, force: bool) -> None:
     volumes, layers = _volumes(layout), _layers(layout)
     if node_runs and any(map(trees.may_be_exchanged, layers)):
         for volume in volumes if force else ():
-            if (record := trees.read_record(volume)) and not record.pending:
-                trees.write_record(volume, trees.Record(record.user, is_mixed=True))
+            with suppress(trees.UnreadableRecordError):  # the node refuses such a volume anyway
+                if (record := trees.read_record(volume)) and not record.pending:
+                    trees.write_record(volume, trees.Record(record.user, is_mixed=True))
         raise CommandError(_IN_USE)
-    for volume in volumes:
-        trees.undo(volume, volume)
-    for layer in layers:
-        trees.undo(layer / "fs" if (layer / "work").exists() else layer / "rootfs", layer)
-    if unrestored := [str(holder) for holder in (*volumes, *layers) if trees.may_be_exchanged(holder)]:
+    trees_by_holder = {volume: volume for volume in volumes} | {layer: _files_of(layer) for layer in layers}
+    unrestored = []
+    for holder, tree in trees_by_holder.items():
+        try:
+            trees.undo(tree, holder)
+        except trees.UnreadableRecordError:
+            unrestored.append(str(holder))
+    if unrestored:
         raise CommandError(f"the record of owners cannot be read, so they were not restored in {', '.join(unrestored)}")
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from sextant.foundation.trees import Entry, walk
 from sextant.runtime._keep_id.ids import ROOT, KeptUser, Move
+from sextant.runtime.errors import FailedPreconditionError
 
 _RECORD = "user.sextant.kept-user.v1"
 _CAPABILITIES = "security.capability"
@@ -31,11 +32,26 @@ class Record(msgspec.Struct, rename="camel", omit_defaults=True):
     """Whether a container with another kept user may have written there too."""
 
 
+class UnreadableRecordError(FailedPreconditionError):
+    """Nobody can tell how the owners in a tree are stored, so they must not be changed."""
+
+
 def read_record(holder: Path) -> Record | None:
+    """Return a tree's record, or None if it has none. Raise ``UnreadableRecordError`` if it is damaged or hidden."""
     try:
         return msgspec.json.decode(os.getxattr(holder, _RECORD), type=Record)
-    except OSError, msgspec.DecodeError:
-        return None
+    except (OSError, msgspec.DecodeError) as error:
+        if not _may_have_record(holder):
+            return None
+        problem = f"the record of owners in the extended attribute {_RECORD} of {holder} cannot be read"
+        raise UnreadableRecordError(f"{problem}: {error}") from error
+
+
+def _may_have_record(holder: Path) -> bool:
+    try:
+        return _RECORD in os.listxattr(holder)  # listing needs no permission to read
+    except OSError as error:
+        return error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENOTSUP)
 
 
 def write_record(holder: Path, record: Record) -> None:
@@ -54,12 +70,11 @@ def kept_user(holder: Path) -> KeptUser:
 
 def may_be_exchanged(holder: Path) -> bool:
     """Return whether a tree has exchanged owners, or a record that cannot be read."""
-    if record := read_record(holder):
-        return record.user != ROOT or bool(record.pending)
     try:
-        return _RECORD in os.listxattr(holder)  # listing needs no permission to read
-    except OSError as error:
-        return error.errno not in (errno.ENOENT, errno.ENOTSUP)
+        record = read_record(holder)
+    except UnreadableRecordError:
+        return True
+    return record is not None and (record.user != ROOT or bool(record.pending))
 
 
 def exchange(tree: Path, user: KeptUser, holder: Path) -> None:
