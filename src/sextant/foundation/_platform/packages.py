@@ -35,7 +35,7 @@ _MANAGERS = {
     "arch": _Manager(
         "pacman -S {}",
         ("pacman -S --needed --noconfirm {}",),
-        {"uidmap": "shadow", "busybox-static": "busybox", "python3-pip": "python-pip"},
+        {"uidmap": "shadow", "busybox-static": "busybox"},
     ),
 }
 

@@ -15,7 +15,6 @@ from pathlib import Path
 from packaging.requirements import InvalidRequirement, Requirement
 
 from sextant.foundation._children.blocking import run_blocking
-from sextant.foundation._platform.packages import install_hint
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
 from sextant.images.building.steps import UNCONFINED, Launcher
@@ -84,7 +83,9 @@ def pip_command() -> list[str]:
     elif program := shutil.which("pip3") or shutil.which("pip"):
         pip = [program, "--python", sys.executable]
     else:
-        remedy = f"run 'uv pip install --python {sys.executable} pip' or '{install_hint('python3-pip')}'"
+        remedy = (
+            f"run 'uv pip install --python {sys.executable} pip'"  # a distribution's may be too old for this Python
+        )
         raise UnavailableError(f"Python packages are installed by pip, and there is none: {remedy}")
     return [*pip, "--disable-pip-version-check"]
 
