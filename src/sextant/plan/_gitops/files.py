@@ -30,7 +30,7 @@ MAX_BYTES = 100 << 20
 """The limit of a file, a download, an unpacked chart and a program's output. Helm has the same for charts."""
 MAX_FILES = 100_000
 _MAX_NESTING = 100
-_DOCUMENT_START = re.compile(r"^(?:%(?:YAML|TAG)\s.*\n(?:[ \t\r]*+(?:#.*)?\n|(?!))*+){0,20}---(?=\s|\Z)", re.MULTILINE)
+_DOCUMENT_START = re.compile(r"^(?:%(?:YAML|TAG)\s.*\n(?:[ \t\r]*+(?:#.*)?\n)*+){0,20}---(?=\s|\Z)", re.MULTILINE)
 """The marker, with the directives that belong to its document."""
 _QUOTED = re.compile('".*"', re.DOTALL)
 _SUBMODULE = re.compile(r"^[ \t]*path[ \t]*=[ \t]*(.*\S)", re.MULTILINE)

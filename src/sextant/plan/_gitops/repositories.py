@@ -61,7 +61,7 @@ def url_in_index(index: bytes, repository: str, name: str, wanted: str) -> str |
 
 def _releases(index: bytes, name: str) -> Any:
     # An index can have tens of megabytes. In the layout that Helm writes, one chart's part can be parsed alone.
-    pattern = rb"^  %b:\n((?:(?:  [ -].*)?\n|(?!))++)(?! *#|  [ -])" % re.escape(name.encode())
+    pattern = rb"^  %b:\n((?:(?:  [ -].*)?\n)++)(?! *#|  [ -])" % re.escape(name.encode())
     part = re.search(pattern, index, re.MULTILINE)
     if part and not re.search(rb"[:-] \*\w+\n", part[1]):
         return yamlio.load(part[1], [], resolve=_as_text)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 KeyPath = tuple[str, ...]
 
-_OPERAND = re.compile(r"(?<![\w)\"])(?:\$\w*+(?:\.\w++|(?!))*+|(?:\.\w++|(?!))++|\.)")
+_OPERAND = re.compile(r"(?<![\w)\"])(?:\$\w*+(?:\.\w++)*+|(?:\.\w++)++|\.)")
 _PARENTHESIZED = re.compile(r"\(\s*+([$.][\w.]*+)\s*+\)")
 _BINDING = re.compile(r"(with\s++)?(?:(\$\w++)\s*+:=\s*+)?([$.][\w.]*+)")
 _KEYWORD = re.compile(r"(else\b\s*)?((?:if|with|range|define|block|end)\b)?")

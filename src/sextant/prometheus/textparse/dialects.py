@@ -11,10 +11,10 @@ from sextant.prometheus.textparse.series_parser import family_name, shown
 
 _NAME: Final = rb"[a-zA-Z_:][a-zA-Z0-9_:]*+"
 _QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"'
-_BRACES: Final = rb'\{(?:[^"{}]|' + _QUOTED + rb"|(?!))*+\}"
-_NUL_END: Final = re.compile(rb"^[ \t]*+(?:#(?![ \t])[^\n\0]*+|(?!))?+\0", re.MULTILINE)
+_BRACES: Final = rb'\{(?:[^"{}]|' + _QUOTED + rb")*+\}"
+_NUL_END: Final = re.compile(rb"^[ \t]*+(?:#(?![ \t])[^\n\0]*+)?+\0", re.MULTILINE)
 """A NUL byte where Prometheus' text parser takes it for the end of the input. Elsewhere it is text, or an error."""
-_UNCLOSED: Final = rb"^[ \t]*+(?:" + _NAME + rb'|(?!))?+[ \t]*+\{(?:[^"{}\\\n]|"(?:[^"\\]|\\.)*+"|(?!))*+'
+_UNCLOSED: Final = rb"^[ \t]*+(?:" + _NAME + rb')?+[ \t]*+\{(?:[^"{}\\\n]|"(?:[^"\\]|\\.)*+")*+'
 _OPEN_QUOTE: Final = re.compile(_UNCLOSED + rb'"')
 _SERIES: Final = re.compile(_UNCLOSED + rb"\}", re.MULTILINE)
 _TEXT_TYPES: Final = frozenset({"counter", "gauge", "histogram", "summary", "untyped"})
@@ -123,7 +123,7 @@ TEXT: Final = Dialect(
         re.DOTALL,
     ),
     metadata=re.compile(rb"[ \t]*+#[ \t]++(HELP|TYPE)[ \t]++(" + _NAME + rb"|" + _QUOTED + rb")(?:.(.*))?", re.DOTALL),
-    remark=re.compile(rb"[ \t]*+(?:#(?![ \t]++(?:HELP|TYPE)[ \t]).*|(?!))?+", re.DOTALL),
+    remark=re.compile(rb"[ \t]*+(?:#(?![ \t]++(?:HELP|TYPE)[ \t]).*)?+", re.DOTALL),
     types=_TEXT_TYPES,
     milliseconds=1.0,
     allows_line_breaks=True,
@@ -131,7 +131,7 @@ TEXT: Final = Dialect(
 """Prometheus' text format, 0.0.4 and 1.0.0."""
 
 OPENMETRICS: Final = Dialect(
-    head=re.compile(rb"(?:" + _NAME + rb"(?:" + _BRACES + rb"|(?!))?+|" + _BRACES + rb") (?=[^ ])", re.DOTALL),
+    head=re.compile(rb"(?:" + _NAME + rb"(?:" + _BRACES + rb")?+|" + _BRACES + rb") (?=[^ ])", re.DOTALL),
     metadata=re.compile(rb"# (HELP|TYPE|UNIT) (" + _NAME + rb"|" + _QUOTED + rb") (.*)", re.DOTALL),
     remark=re.compile(rb"(?!)"),
     types=_OPENMETRICS_TYPES,

@@ -14,7 +14,7 @@ from sextant.prometheus.textparse.columns import ExpositionError
 from sextant.prometheus.textparse.numbers import number, read_numbers
 from sextant.prometheus.textparse.series_parser import parse_labels, shown
 
-_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+"|(?!))*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
+_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+")*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
 _MARK: Final = b" # "
 _MAX_SECONDS: Final = 9e15
 """A later timestamp does not fit into 64 bits of milliseconds, and counts as missing."""

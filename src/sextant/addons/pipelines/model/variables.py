@@ -12,7 +12,7 @@ Variables = Mapping[str, Value]
 
 MAX_INSERTED = 4 << 20
 _VALUES = ("value", "default")  # in an object below these, "description" is a key like any other
-VARIABLE = re.compile(r"""\$\(([a-z]++(?:\.[\w-]++|\['[\w.-]++'\]|\["[\w.-]++"\]|(?!))++)(?:\[(\*|[0-9]{1,9})\])?\)""")
+VARIABLE = re.compile(r"""\$\(([a-z]++(?:\.[\w-]++|\['[\w.-]++'\]|\["[\w.-]++"\])++)(?:\[(\*|[0-9]{1,9})\])?\)""")
 
 
 def name_of(use: re.Match[str]) -> str:

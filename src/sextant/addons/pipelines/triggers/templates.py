@@ -12,7 +12,7 @@ from sextant.addons.pipelines.triggers.event import Event, TriggerError, canonic
 from sextant.apimachinery import jsonpath
 from sextant.foundation.jsonio import JSONObject
 
-_EXPRESSION = re.compile(r"\$\(((?:[^()]|\([^()]*+\)|(?!))*+)\)")
+_EXPRESSION = re.compile(r"\$\(((?:[^()]|\([^()]*+\))*+)\)")
 _VARIABLE = re.compile(r"\$\((?:uid|tt\.params\.([^()]++))\)")
 
 

@@ -21,7 +21,7 @@ from sextant.images.registry.dependencies.upstream import Upstream
 MAX_MODULE_BYTES = 500 << 20
 """Go's own limit for a module, packed or not."""
 _ELEMENT = r"[a-z0-9_~+!-][a-z0-9_.~+!-]*+"
-_MODULE = rf"(?P<module>{_ELEMENT}(?:/{_ELEMENT}|(?!))*+)"
+_MODULE = rf"(?P<module>{_ELEMENT}(?:/{_ELEMENT})*+)"
 _REQUEST = re.compile(rf"{_MODULE}/@(?:latest|v/list|v/(?P<version>[a-z0-9_.~+!-]+)\.(?P<kind>info|mod|zip))")
 _DATABASE = re.compile(rf"supported|latest|tile/[0-9]+/[0-9]+(/x?[0-9]+)+(\.p/[0-9]+)?|lookup/{_MODULE}@[a-z0-9.+!-]+")
 _CANONICAL = re.compile(r"v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?(\+incompatible)?")

@@ -18,8 +18,8 @@ from sextant.images.registry.dependencies.upstream import Upstream
 _KNOWN_KEYS = {"sum.golang.org": "sum.golang.org+033de0ae+Ac4zctda0e5eza+HJyk9SxEdh+s3Ux18htTTAD8OuAn8"}
 _KEY = re.compile(r"([^\s+]+)\+([0-9a-f]{8})\+(A[Q-Za-f][A-Za-z0-9+/]{42})")  # the algorithm 1, and 32 bytes
 _LOOKUP = re.compile(
-    rb"(?P<index>[0-9]{1,18})\n(?P<record>(?:[^\n]++\n|(?!))++)\n"
-    rb"(?P<tree>go\.sum database tree\n(?P<size>[0-9]{1,18})\n(?P<root>[A-Za-z0-9+/]{43}=)\n(?:[^\n]++\n|(?!))*+)\n"
+    rb"(?P<index>[0-9]{1,18})\n(?P<record>(?:[^\n]++\n)++)\n"
+    rb"(?P<tree>go\.sum database tree\n(?P<size>[0-9]{1,18})\n(?P<root>[A-Za-z0-9+/]{43}=)\n(?:[^\n]++\n)*+)\n"
     rb"(?P<signatures>.*)",
     re.DOTALL,
 )

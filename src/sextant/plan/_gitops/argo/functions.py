@@ -23,7 +23,7 @@ from sextant.prometheus._templates.functions import BUILTIN
 from sextant.prometheus._templates.printf import sprintf, text_of
 
 _REPEATING_VERB = re.compile(r"%[-+# 0-9.]*?(\d{3}|[*\[])")
-_PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]++(?:(?:[-_ ][A-Z]?|[A-Z])[a-z]++|(?!))*+")
+_PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]++(?:(?:[-_ ][A-Z]?|[A-Z])[a-z]++)*+")
 _KINDS = {"map": dict, "slice": list, "string": str, "bool": bool, "invalid": type(None)}
 """Numbers are left out: Go reads those of JSON as floats."""
 

@@ -14,7 +14,7 @@ Lookup = Callable[[str, bool], str]
 
 _MAX_DEPTH = 32
 _MAX_CHARACTERS = 16 << 20
-_TEXT = re.compile(r"(?:\$\$|\$(?!\{)|[^$]+|(?!))*+")
+_TEXT = re.compile(r"(?:\$\$|\$(?!\{)|[^$]+)*+")
 _HEAD = re.compile(r"\$\{(#?)(\w+)(:[-=?+]?|=|[,^]{1,2}|/[/#%]?|##?|%%?|)")
 _WORD = re.compile(r"(?:\$(?!\{)|[^$}])+")
 _OFFSET = re.compile(r"(?:\$(?!\{)|[^$:}])+")

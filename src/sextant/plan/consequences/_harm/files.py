@@ -18,7 +18,7 @@ _TLS_FILE = re.compile(r".*\.(crt|key|pem)")
 _AUTHORITY = re.compile(r"(?i)(?<![a-z])ca(?![a-z])|cacert|bundle")
 _NOT_FROM_VOLUMES = re.compile(r"/(etc/(ssl|pki)|usr|tmp|run|var/run)/|.*/secrets/")
 """Where images have certificates, where programs generate them, and where injectors put them."""
-_REMOVAL = re.compile(r"(?m)^[^#\n]*?\brm((?: +-[\w-]++|(?!))++) ([^\n;&|]++)")
+_REMOVAL = re.compile(r"(?m)^[^#\n]*?\brm((?: +-[\w-]++)++) ([^\n;&|]++)")
 _VARIABLE = re.compile(r"\$[{(]?(\w++)(?::\?)?[})]?")
 _ASSIGNMENT = re.compile(r"(?m)^[ \t]*+(?:export )?(\w++)=([^\s;]++)")
 _DATA_VARIABLE = re.compile(r"(?i)(?<!meta)data_?(dir(ectory)?|path|folder)?$")
