@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from sextant.client._oidc_user import OIDCUser
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.foundation._platform.folders import kube_home
 from sextant.foundation._platform.text import read_text
 from sextant.foundation.deferred import DeferredModule
@@ -211,7 +211,7 @@ def default_paths(environ: Mapping[str, str] | None = None) -> list[Path]:
 def load(paths: Iterable[Path] | None = None) -> Kubeconfig:
     """Read and merge files from left to right; missing ones are skipped, as kubectl does."""
     merged = Kubeconfig()
-    existing = [path for path in (default_paths() if paths is None else paths) if path.is_file()]
+    existing = [path for path in (default_paths() if paths is None else paths) if _presence.is_file(path)]
     for path in existing:
         merged.merge(load_file(path))
     merged.file = existing[0].absolute() if len(existing) == 1 else None
@@ -288,7 +288,7 @@ def merge_into(path: Path, config: Kubeconfig, *, switch: bool = True) -> None:
 
     With ``switch``, the file's current context is set to that of ``config``.
     """
-    existing = load_file(path) if path.is_file() else Kubeconfig()
+    existing = load_file(path) if _presence.is_file(path) else Kubeconfig()
     current = config.current_context if switch else existing.current_context
     merged = Kubeconfig(
         dict(config.clusters), dict(config.users), dict(config.contexts), current or config.current_context

@@ -9,6 +9,7 @@ from cryptography import x509
 from sextant.client.kubeconfig import Kubeconfig, load_file, merge_into
 from sextant.cluster._merged_kubeconfigs import remember_merge
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 
 NAME, USER = "sextant", "admin"
@@ -21,7 +22,7 @@ def merge_cluster(layout: Layout, target: Path) -> str:
     An existing entry with the same CA is updated under its existing name.
     """
     own = load_file(layout.kubeconfig)
-    existing = load_file(target) if target.is_file() else Kubeconfig()
+    existing = load_file(target) if _presence.is_file(target) else Kubeconfig()
     cluster = own.clusters[NAME]
     known = [name for name, one in existing.clusters.items() if one.get(_AUTHORITY) == cluster[_AUTHORITY]]
     name = known[0] if known else _free(NAME, existing.clusters.keys() | existing.contexts.keys(), layout.root.name)

@@ -18,6 +18,7 @@ from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
 from sextant.cluster.ports import CONSOLE_PORT, LISTENERS, start_ports
 from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.foundation import _presence
 
 ETCD = "etcd"
 CONTROL_PLANE = "control-plane"
@@ -179,7 +180,7 @@ def _mesh(layout: Layout) -> list[str]:
         *(["--discovery-address=istiod.kube-system.svc:15012"] if settings.is_shared else []),
         *_election(layout),
         *(["--existing-crds-only"] if MESH_CRDS in settings.disabled else []),
-        *(["--config", str(file)] if file.exists() else []),
+        *(["--config", str(file)] if _presence.exists(file) else []),
     ]
 
 
@@ -426,7 +427,7 @@ def _registered(name: str) -> Callable[[Layout], list[str]]:
 
     def arguments(layout: Layout) -> list[str]:
         file = layout.root / f"{name}.yaml"
-        return ["run", name, *(["--config", str(file)] if file.exists() else [])]
+        return ["run", name, *(["--config", str(file)] if _presence.exists(file) else [])]
 
     return arguments
 

@@ -7,7 +7,8 @@ import errno
 import stat
 from pathlib import Path
 
-_MISSING = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
+_MISSING = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL)
+"""Windows gives the last one for a name that no file can have."""
 
 
 def exists(path: Path) -> bool:
@@ -20,9 +21,16 @@ def is_file(path: Path) -> bool:
     return stat.S_ISREG(_mode(path) or 0)
 
 
+def is_dir(path: Path) -> bool:
+    """Return whether a directory is at ``path``, or raise ``OSError`` if that cannot be told."""
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
 def _mode(path: Path) -> int | None:
     try:
         return path.stat().st_mode
+    except ValueError:  # the name has a NUL
+        return None
     except OSError as error:
         if error.errno in _MISSING:
             return None

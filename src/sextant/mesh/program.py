@@ -9,6 +9,7 @@ import click
 
 from sextant import __version__
 from sextant.apimachinery.cel.values import parse_duration
+from sextant.foundation import _presence
 from sextant.foundation._reasons import by_name
 from sextant.foundation.config import fields_of
 from sextant.foundation.frontend import Program, Serve
@@ -106,7 +107,8 @@ def discovery(serve: Serve, /, **options: Any) -> int:
     is_in_pod = "KUBERNETES_SERVICE_HOST" in os.environ and "POD_NAMESPACE" in os.environ
     fields: dict[str, Any] = {name: f"{'' if is_in_pod else '127.0.0.1'}:{port}" for name, port in _PORTS.items()}
     fields["mesh_config"] = Path("etc/istio/config/mesh")
-    if ((plugged_in := Path(os.environ.get("ROOT_CA_DIR", "etc/cacerts"))) / "ca-cert.pem").exists():
+    plugged_in = Path(os.environ.get("ROOT_CA_DIR", "etc/cacerts"))
+    if _presence.exists(plugged_in / "ca-cert.pem"):
         fields["directory"] = plugged_in
     for field in _FLAGS.values():
         if (value := options[field]) is not None:

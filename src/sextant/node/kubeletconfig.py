@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.go.durations import parse_seconds
 from sextant.node.pod.resources import amount
@@ -66,7 +67,7 @@ def read_kubelet_configuration(file: Path) -> KubeletConfiguration:
         ConfigError: a field is unsupported or invalid.
 
     """
-    given = read_mapping(file) if file.exists() else {}
+    given = read_mapping(file) if _presence.exists(file) else {}
     known = _Document.__struct_encode_fields__
     if others := [str(key) for key in given if key not in ("apiVersion", "kind", *known)]:
         raise ConfigError(f"{file}: not supported: {', '.join(others)} (valid values: {', '.join(known)})")

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from sextant import __version__
-from sextant.foundation import logs
+from sextant.foundation import _presence, logs
 from sextant.foundation.config import ConfigError
 from sextant.foundation.frontend import Program, Serve
 from sextant.foundation.jsonio import JSONObject
@@ -64,7 +64,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _run(given: argparse.Namespace, serve: Serve) -> int:
-    is_read = given.shown != "default" and (given.config or CONFIG_FILE.exists())
+    is_read = given.shown != "default" and (given.config or _presence.exists(CONFIG_FILE))
     document = read_document(given.config or CONFIG_FILE) if is_read else {}
     stated = take(document, "debug.level", "")
     if (level := _LEVELS.get(given.log_level or stated or "info")) is None:

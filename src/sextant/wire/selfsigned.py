@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from sextant.foundation import _presence
 from sextant.foundation._platform.files import make_private_dir
 from sextant.foundation.files import write_atomic
 
@@ -25,7 +26,7 @@ def make_certificate(
     ``certificate`` and ``key`` are the paths. The certificate is valid from the Unix time ``now`` for the duration
     ``valid``, and has ``owner`` as its organization.
     """
-    if certificate.is_file() and key.is_file():
+    if _presence.is_file(certificate) and _presence.is_file(key):
         return
     make_private_dir(certificate.parent, parents=True, exist_ok=True)
     public, private = self_signed(hosts, now, owner=owner, valid=valid)

@@ -16,6 +16,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sextant.foundation import _presence
 from sextant.foundation.deferred import DeferredModule
 
 if TYPE_CHECKING:
@@ -126,7 +127,7 @@ def certificates_in(*paths: str) -> list[bytes]:
 
 def _files_of(path: Path) -> list[Path]:
     try:
-        return sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]
+        return sorted(filter(_presence.is_file, path.iterdir())) if _presence.is_dir(path) else [path]
     except OSError:
         return []
 

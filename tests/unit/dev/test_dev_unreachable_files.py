@@ -6,8 +6,16 @@ import os
 import pytest
 
 from sextant._project.copy_back.declarations import may_be_declared_data
+from sextant._project.manifests.rendering import find_manifests
 from sextant._project.sources.boundary import Boundary
+from sextant.client import kubeconfig
+from sextant.client._apply.manifests import read_manifests
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.preflight import require_protections
 from sextant.foundation import _presence
+from sextant.foundation.errors import SextantError
+from sextant.images.building.dockerignore import find_ignore_file
+from sextant.images.remote.hosts import hosts_of
 from sextant.plan._schema_locations import UnavailableError, _read_file
 
 
@@ -32,6 +40,7 @@ def test_only_what_is_not_there_is_missing(tmp_path, unreachable):
     paths = [tmp_path, tmp_path / "file", tmp_path / "file/below", tmp_path / "absent"]
     assert [_presence.exists(path) for path in paths] == [True, True, False, False]
     assert [_presence.is_file(path) for path in paths] == [False, True, False, False]
+    assert [_presence.is_dir(path) for path in paths] == [True, False, False, False]
     with pytest.raises(PermissionError):
         _presence.exists(unreachable)
 
@@ -48,3 +57,35 @@ def test_a_schema_does_not_count_as_absent(unreachable):
 
 def test_it_may_be_declared_data(unreachable):
     assert may_be_declared_data(unreachable)
+
+
+def test_the_next_kubeconfig_does_not_take_its_place(tmp_path, unreachable):
+    (other := tmp_path / "other").write_text("current-context: production")
+    with pytest.raises(PermissionError):
+        kubeconfig.load([unreachable, other])
+
+
+def test_a_deployment_does_not_leave_it_out(tmp_path, unreachable):
+    (tmp_path / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+    with pytest.raises(PermissionError):
+        read_manifests([str(tmp_path)], recursive=True)
+    with pytest.raises(PermissionError):
+        find_manifests([unreachable.parent])
+
+
+def test_a_pull_does_not_bypass_the_mirrors(unreachable):
+    with pytest.raises(PermissionError):
+        hosts_of("registry.example", [unreachable.parent], plain_http=False)
+
+
+def test_a_build_does_not_skip_the_ignore_file(tmp_path, unreachable):
+    with pytest.raises(PermissionError):
+        find_ignore_file(tmp_path, unreachable)
+
+
+@pytest.mark.parametrize("name", ["admission.yaml", "audit-policy.yaml", "authentication.yaml", "encryption.yaml"])
+def test_a_cluster_does_not_start_without_a_linked_protection(tmp_path, name):
+    require_protections(Layout(tmp_path))
+    (tmp_path / name).symlink_to("unmounted/disk")
+    with pytest.raises(SextantError, match=name):
+        require_protections(Layout(tmp_path))

@@ -19,6 +19,7 @@ from sextant._project.workloads.files import is_compose_file
 from sextant._project.workloads.implied_builds import add_implied_builds
 from sextant._project.workloads.translation import Translation, translate_model
 from sextant.client._apply.manifests import parse_manifests
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.images.oci.documents import as_utf8
 
@@ -199,7 +200,7 @@ def _why_not_manifests(
             return f"the manifests in {os.path.relpath(place)} lack {missing}"
     if all(is_only_downloads(place, boundary) for place in places):
         return "the manifests only install files from URLs"
-    if not all(place.is_file() for place in places):
+    if not all(_presence.is_file(place) for place in places):
         return ""
     objects = [one.obj for place in places for one in parse_manifests(str(place), place.read_bytes())]
     built = {one.name for one in candidates} | {name for build in builds for name in (build.image, build.source.name)}
@@ -220,7 +221,7 @@ def _other_compose_files(root: Path) -> str:
 
 def _looks_like_compose(path: Path) -> bool:
     """Whether a file has a Compose file's name or, as ``-f base.yml -f dev.yml`` may, only its top-level keys."""
-    if is_compose_file(path) or not path.is_file():
+    if is_compose_file(path) or not _presence.is_file(path):
         return is_compose_file(path)
     with path.open("rb") as stream:
         keys = set(_TOP_LEVEL_KEY.findall(as_utf8(stream.read(MAX_FILE_BYTES))))

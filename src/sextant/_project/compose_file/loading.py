@@ -16,6 +16,7 @@ from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.env_samples import uncopied_sample
 from sextant.cluster._taken_files import with_reclaim_advice
+from sextant.foundation import _presence
 from sextant.foundation._encodings import as_utf8
 from sextant.foundation.jsonio import JSONObject
 
@@ -51,7 +52,7 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
     The variable may be set in the folder's ``.env``. Unlike Compose, this does not search the parent folders.
     """
     variables, dot_env = environment, directory / ".env"
-    defaults = [directory / name for name in DEFAULT_FILES if (directory / name).is_file()]
+    defaults = [directory / name for name in DEFAULT_FILES if _presence.is_file(directory / name)]
     # Projects without Compose have .env files too, in other dialects and as links to anywhere.
     if dot_env.is_file() and boundary.contains(dot_env) and os.access(dot_env, os.R_OK):
         with dot_env.open("rb") as stream:
@@ -59,7 +60,7 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
                 variables = _Loader(boundary, environment).variables([dot_env], environment)
     if names := variables.get("COMPOSE_FILE"):
         return [directory / name for name in names.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)]
-    overrides = [directory / name for name in OVERRIDE_FILES if (directory / name).is_file()]
+    overrides = [directory / name for name in OVERRIDE_FILES if _presence.is_file(directory / name)]
     return [defaults[0], *overrides[:1]] if defaults else []
 
 

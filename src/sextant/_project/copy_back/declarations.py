@@ -31,7 +31,7 @@ class Declarations:
         self._folder = folder
         file = folder / FILE_NAME
         try:
-            text = as_utf8(Boundary.of(folder).read(file)) if file.exists() else b""
+            text = as_utf8(Boundary.of(folder).read(file)) if _presence.exists(file) else b""
             document = msgspec.convert(yamlio.load(text) or {}, _Document)
             self._data = DockerIgnore(folder, document.data)
             self._disposable = DockerIgnore(folder, document.disposable)

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sources.named_paths import KUSTOMIZATIONS, chart_entries, check_kustomization
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 
 _PLUGIN_SETTINGS = re.compile(r"""apiVersion["']?\s*:\s*["']?builtin""")
 _PATH_FIELDS = re.compile(
@@ -47,7 +47,7 @@ def copy_kustomization(folder: Path, boundary: Boundary, work: Path) -> Path:
         if (real := path.resolve()) in folders:
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.symlink_to(_mirrored(real, work))
-        elif path.is_file() and any(map(real.is_relative_to, folders)):  # kustomize refuses any other
+        elif _presence.is_file(path) and any(map(real.is_relative_to, folders)):  # kustomize refuses any other
             boundary.copy(path, copy)
             pending.append(real)
             text = copy.read_bytes()

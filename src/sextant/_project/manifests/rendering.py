@@ -14,7 +14,7 @@ from sextant._project.sources.python_metadata import text_of
 from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.api._helm_hooks import hook_events
 from sextant.client._apply.manifests import SUFFIXES, Manifest, parse_manifests
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
@@ -51,7 +51,7 @@ def find_manifests(folders: Sequence[Path]) -> list[Path]:
 
 
 def _below(folder: Path) -> Iterator[Path]:
-    if not folder.is_dir():
+    if not _presence.is_dir(folder):
         return
     overlays = (parent / name for parent in (folder / "overlays", folder) for name in _OVERLAYS)
     if chosen := next(filter(_is_rendered, (*overlays, folder, folder / "base")), None):
@@ -65,11 +65,11 @@ def _below(folder: Path) -> Iterator[Path]:
 
 
 def _is_rendered(folder: Path) -> bool:
-    return any((folder / name).is_file() for name in ("Chart.yaml", *KUSTOMIZATIONS))
+    return any(_presence.is_file(folder / name) for name in ("Chart.yaml", *KUSTOMIZATIONS))
 
 
 def _is_manifest(file: Path) -> bool:
-    if file.suffix not in SUFFIXES or file.name.startswith(".") or not file.is_file():
+    if file.suffix not in SUFFIXES or file.name.startswith(".") or not _presence.is_file(file):
         return False
     text = as_utf8(file.read_bytes())
     version = _API_VERSION.search(text) or _flow_api_version(text)
@@ -107,9 +107,9 @@ def input_files(place: Path, root: Path) -> Snapshot:
     For a Kustomize overlay this is its whole top-level manifest folder below the project ``root``, since its bases are
     beside it.
     """
-    if place.is_file():
+    if _presence.is_file(place):
         return snapshot_of_files([place])
-    if place == root or (place / "Dockerfile").exists():  # the sources are here too
+    if place == root or _presence.exists(place / "Dockerfile"):  # the sources are here too
         return _without_sources(place, take_snapshot(place))
     return take_snapshot(
         next((folder for folder in place.parents if folder.name in _FOLDERS and root in folder.parents), place)
@@ -132,7 +132,7 @@ def _without_sources(place: Path, files: Snapshot) -> Snapshot:
 
 def find_missing_input(place: Path, boundary: Boundary) -> str:
     """Name what a chart or kustomization needs and a checkout seldom has, so that rendering is sure to fail."""
-    if (place / "Chart.yaml").is_file():
+    if _presence.is_file(place / "Chart.yaml"):
         files = (place / "Chart.yaml", place / "requirements.yaml")
         names = {str(one.get("name")) for file in files for one in _entries(file, "dependencies", boundary)}
         is_short = len(list(place.glob("charts/[!._]*"))) < len(names)  # a subchart's folder may have any name
@@ -144,14 +144,14 @@ def find_missing_input(place: Path, boundary: Boundary) -> str:
         generators = (one for key in ("secretGenerator", "configMapGenerator") for one in _entries(file, key, boundary))
         lists = (one[key] for one in generators for key in ("envs", "files") if isinstance(one.get(key), list))
         for name in (str(entry).rpartition("=")[2] for entries in lists for entry in entries):
-            if "://" not in name and not (file.parent / name).exists():
+            if "://" not in name and not _presence.exists(file.parent / name):
                 return f"the file {name}"
     return ""
 
 
 def is_only_downloads(place: Path, boundary: Boundary) -> bool:
     """Whether ``place`` is a kustomization that installs files from URLs as they are."""
-    files = [boundary.check(place / name, "the file") for name in KUSTOMIZATIONS if (place / name).is_file()]
+    files = [boundary.check(place / name, "the file") for name in KUSTOMIZATIONS if _presence.is_file(place / name)]
     document = next((one for file in files for one in yamlio.load_all(text_of(file))), None)
     if not isinstance(document, dict) or document.keys() - {"apiVersion", "kind", "metadata", "namespace", "resources"}:
         return False
@@ -181,7 +181,7 @@ async def render_manifests(
         boundary.check(place, "the manifest")
         if _is_rendered(place):
             manifests += await _render_folder(place, release, namespace, boundary)
-        elif place.is_dir():
+        elif _presence.is_dir(place):
             manifests += await render_manifests(list(_below(place)), release, namespace, boundary)
         else:
             is_own = boundary is not UNBOUNDED and place.absolute().is_relative_to(boundary.root)  # -f may name a pipe
@@ -193,7 +193,7 @@ async def _render_folder(place: Path, release: str, namespace: str, boundary: Bo
     with work_directory() as name:
         work = await asyncio.to_thread(Path(name).resolve)
         try:
-            if (place / "Chart.yaml").is_file():
+            if _presence.is_file(place / "Chart.yaml"):
                 check_chart(place, boundary)
                 copy = place if boundary is UNBOUNDED else await asyncio.to_thread(copy_chart, place, boundary, work)
                 return await _render_chart(place, copy, release, namespace)
@@ -208,7 +208,7 @@ async def _render_folder(place: Path, release: str, namespace: str, boundary: Bo
 
 
 async def _render_chart(chart: Path, copy: Path, release: str, namespace: str) -> list[Manifest]:
-    values = [f"--values={file}" for name in _OVERLAYS if (file := copy / f"values-{name}.yaml").is_file()][:1]
+    values = [f"--values={file}" for name in _OVERLAYS if _presence.is_file(file := copy / f"values-{name}.yaml")][:1]
     options = [f"--namespace={namespace}", "--include-crds", "--skip-tests", *values]
     command = ["helm", "template", release, str(copy), *options]
     manifests = await _render(chart, command)

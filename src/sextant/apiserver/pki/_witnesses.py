@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 
 WITNESSES: Final = {
@@ -16,5 +17,5 @@ WITNESSES: Final = {
 def require_unused(missing: Path) -> None:
     """Raise if the absent key or CA certificate ``missing`` has been in use. A new one would cut off every client."""
     for witness in map(missing.with_name, WITNESSES[missing.stem]):
-        if witness.exists():
+        if _presence.exists(witness):
             raise SextantError(f"{missing} is missing, although {witness.name} was made with it: put it back")

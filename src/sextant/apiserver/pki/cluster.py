@@ -27,6 +27,7 @@ from sextant.apiserver.pki.certificates import (
     renewal_time,
     renewed_authority,
 )
+from sextant.foundation import _presence
 from sextant.foundation._platform.files import make_private_dir
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
@@ -161,7 +162,7 @@ class ClusterPKI:
     def node_epoch(self, name: str) -> int:
         """Return the epoch that the node's certificates carry."""
         file = self._epoch_file(name)
-        return int(file.read_text()) if file.exists() else 0
+        return int(file.read_text()) if _presence.exists(file) else 0
 
     def set_node_epoch(self, name: str, epoch: int) -> None:
         """Make the node's certificates carry this epoch from now on; see ``api.removed_nodes``."""
@@ -181,7 +182,7 @@ class ClusterPKI:
 
     def service_account_key(self) -> ec.EllipticCurvePrivateKey:
         """The key that signs service-account tokens; never renewed by itself, since tokens in use depend on it."""
-        if self.service_account_key_file.exists():
+        if _presence.exists(self.service_account_key_file):
             return load_private_key(self.service_account_key_file.read_bytes())
         require_unused(self.service_account_key_file)
         key = new_key()
@@ -191,8 +192,8 @@ class ClusterPKI:
 
     def _load_or_make_authority(self, file_name: str, common_name: str) -> KeyPair:
         now, files = self._clock.now(), self._files(file_name)
-        if not (files.certificate.exists() and files.key.exists()):
-            require_unused(files.certificate if files.key.exists() else files.key)
+        if not (_presence.exists(files.certificate) and _presence.exists(files.key)):
+            require_unused(files.certificate if _presence.exists(files.key) else files.key)
             return self._make_authority(file_name, common_name, b"")
         pair = load_pair(files.certificate.read_bytes(), files.key.read_bytes())
         problem = clock_problem(pair.certificate, now)

@@ -13,6 +13,7 @@ from sextant.apiserver.pki.cluster import SERVER_NAMES
 from sextant.apiserver.pki.credentials import Credentials, FrontProxy
 from sextant.cli.kubeapiserver._cipher_suites import tls12_ciphers
 from sextant.cli.kubeapiserver.flags import Flags
+from sextant.foundation import _presence
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import make_dir, write_atomic
 from sextant.wire.jws import PrivateKey, PublicKey
@@ -68,7 +69,7 @@ def _client(flags: Flags, certificate: str, key: str) -> ClientTLS:
 
 def _own_pair(directory: Path, names: Sequence[str]) -> tuple[str, str]:
     certificate, key = directory / "apiserver.crt", directory / "apiserver.key"
-    if not certificate.exists() and not key.exists():
+    if not _presence.exists(certificate) and not _presence.exists(key):
         now = SystemClock().now()
         authority = new_authority("kube-apiserver-ca", now)
         pair = issue(authority, Subject("kube-apiserver", (), (*SERVER_NAMES, *names), True, False), now)

@@ -20,6 +20,7 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, Kubeconfig, KubeconfigError, default_paths, in_cluster, load
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout, default_data_dir
+from sextant.foundation import _presence
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.wire.http.messages import TransportError
 
@@ -47,11 +48,11 @@ def kubeconfig_paths(connection: Connection) -> list[Path]:
 
     """
     if connection.kubeconfig is not None:
-        if not connection.kubeconfig.is_file():
+        if not _presence.is_file(connection.kubeconfig):
             raise KubeconfigError(f"stat {connection.kubeconfig}: no such file or directory")
         return [connection.kubeconfig]
     paths = default_paths()
-    if os.environ.get("KUBECONFIG") or any(path.is_file() for path in paths):
+    if os.environ.get("KUBECONFIG") or any(_presence.is_file(path) for path in paths):
         return paths
     return [Layout(default_data_dir()).kubeconfig]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from sextant.foundation import jsonio, yamlio
+from sextant.foundation import _presence, jsonio, yamlio
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -73,12 +73,12 @@ def _some(found: list[Manifest], names: Sequence[str]) -> list[Manifest]:
 
 def _sources(name: str, *, recursive: bool) -> list[str]:
     path = Path(name)
-    if name == "-" or (path.exists() and not path.is_dir()):  # a pipe too, as of <(helm template ...)
+    if name == "-" or (_presence.exists(path) and not _presence.is_dir(path)):  # a pipe too, as of <(helm template ...)
         return [name]
-    if not path.is_dir():
+    if not _presence.is_dir(path):
         raise ManifestError(f'the path "{name}" does not exist')
     every = path.rglob("*") if recursive else path.iterdir()
-    return [str(path) for path in sorted(every) if path.suffix in SUFFIXES and path.is_file()]
+    return [str(path) for path in sorted(every) if path.suffix in SUFFIXES and _presence.is_file(path)]
 
 
 def _read(name: str, *, recursive: bool) -> Iterator[Manifest]:

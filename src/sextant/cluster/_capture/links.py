@@ -11,6 +11,7 @@ from pathlib import Path
 
 from sextant.cluster._capture.walking import walk_changing
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 
 _OF_THE_OWNER = ("store", "pki", "certs.d", "node/seccomp", "manifests", "images")
 _OF_CONFINED_SYSTEMS = ("mesh", "metrics", "registry")
@@ -27,12 +28,16 @@ def followed_links(source: Path, name: str) -> dict[str, Path]:
     if name not in (*_OF_THE_OWNER, _FOLLOWED_DIRECTORY):
         return {}
     links = _links(source, name).items()
-    return {link: path for link, path in links if path.is_file() or (link == _FOLLOWED_DIRECTORY and path.is_dir())}
+    return {
+        link: path
+        for link, path in links
+        if _presence.is_file(path) or (link == _FOLLOWED_DIRECTORY and _presence.is_dir(path))
+    }
 
 
 def unsaved_targets(layout: Layout, paths: Sequence[str]) -> dict[str, str]:
     """Return the targets that a backup of the relative ``paths`` lacks, by their links. Volumes are not searched."""
-    saved = {name: (layout.root / name).resolve() for name in paths if (layout.root / name).exists()}
+    saved = {name: (layout.root / name).resolve() for name in paths if _presence.exists(layout.root / name)}
     found = {}
     for name in sorted(saved.keys() & {*_OF_THE_OWNER, *_OF_CONFINED_SYSTEMS}):
         followed = followed_links(saved[name], name)

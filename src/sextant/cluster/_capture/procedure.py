@@ -20,6 +20,7 @@ from sextant.cluster._capture.ledger import Ledger, Volume, fingerprint, open_le
 from sextant.cluster._capture.sinks import Sink
 from sextant.cluster._capture.tar_trees import IN_VOLUMES
 from sextant.cluster.layout import RESTORE_SCRATCH, Layout
+from sextant.foundation import _presence
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path
 from sextant.store.disk.wal import holds_store
@@ -94,12 +95,12 @@ class _Capture:
             self._add_store()
             self._add_volumes(self._volumes(), lambda volume: self._sink.add_tree(volume.source, volume.name))
         for name in self._request.paths:
-            if name != "store" and not IN_VOLUMES.match(name) and (self._root / name).exists():
+            if name != "store" and not IN_VOLUMES.match(name) and _presence.exists(self._root / name):
                 self._sink.add_tree(self._root / name, name)
         return self._outcome
 
     def _folders(self) -> list[str]:
-        return [name for name in self._request.paths if IN_VOLUMES.match(name) and (self._root / name).exists()]
+        return [name for name in self._request.paths if IN_VOLUMES.match(name) and _presence.exists(self._root / name)]
 
     def _volumes(self) -> list[Volume]:
         """List the volumes. One that is itself a link is followed: only the machine's owner can have made that."""
@@ -112,7 +113,7 @@ class _Capture:
             self._sink.add_directory(self._root / folder, folder)
         for volume in volumes:
             add(volume)
-            if volume.source.is_dir():  # else it is a stray file, or its claim has been deleted
+            if _presence.is_dir(volume.source):  # else it is a stray file, or its claim has been deleted
                 self._outcome.volumes.append(volume.name)
 
     def _add_live(self, ledger: Ledger) -> None:

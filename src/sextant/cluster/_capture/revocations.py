@@ -11,6 +11,7 @@ from sextant.cluster._capture.errors import BackupError
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import stored_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.recovery import Booted
 
@@ -44,7 +45,7 @@ def carry_removals(present: Booted, layout: Layout, saved: Booted, source: Layou
 
 def _ciphers(root: Path) -> list[Cipher]:
     file = root / "encryption.yaml"
-    return read_encryption_config(file).ciphers_of("", "configmaps") if file.exists() else []
+    return read_encryption_config(file).ciphers_of("", "configmaps") if _presence.exists(file) else []
 
 
 def _read_record(store: Booted, root: Path) -> JSONObject | None:

@@ -6,6 +6,7 @@ from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.ciphers import ENCRYPTED, Cipher, read_encryption_config
 from sextant.cluster._keys.essentials import ENCRYPTION
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.store.engine import KeyValue, RangeRequest
 
@@ -20,7 +21,7 @@ def encrypted_among(pairs: Iterable[KeyValue]) -> list[KeyValue]:
 def lacking_keys(layout: Layout, encrypted: list[KeyValue]) -> list[str]:
     """Describe each key that one of these objects needs and ``encryption.yaml`` lacks. Raises if that is invalid."""
     file = layout.root / ENCRYPTION
-    entries = read_encryption_config(file).resources if encrypted and file.exists() else []
+    entries = read_encryption_config(file).resources if encrypted and _presence.exists(file) else []
     ciphers = [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
     examples: dict[str, str] = {}
     for pair in encrypted:
@@ -45,7 +46,7 @@ def missing_configuration(layout: Layout) -> str:
 
 async def require_configuration(layout: Layout, store: Backend) -> None:
     """Raise if ``encryption.yaml`` has gone while Secrets need it. New Secrets would be stored unencrypted."""
-    if (layout.root / ENCRYPTION).exists():
+    if _presence.exists(layout.root / ENCRYPTION):
         return
     start = _SECRETS
     while page := (await store.range(RangeRequest(start, _SECRETS_END, limit=_PAGE))).kvs:

@@ -25,6 +25,7 @@ from sextant.cluster._keys.encryption import lost_keys, with_new_key
 from sextant.cluster._keys.journal import CROSS_CERTIFICATE, KEY_FILES, RECORD, KeySet, finish_installation
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
+from sextant.foundation import _presence
 from sextant.foundation._reporting import CommandError, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
@@ -76,9 +77,9 @@ def require_successor(layout: Layout, keys: KeySet) -> None:
 
 
 def _present_files(layout: Layout) -> dict[str, bytes]:
-    if (layout.root / _ENCRYPTION).exists():
+    if _presence.exists(layout.root / _ENCRYPTION):
         read_encryption_config(layout.root / _ENCRYPTION)  # raises if it is malformed
-    names = [name for name in KEY_FILES if (layout.root / name).exists()]
+    names = [name for name in KEY_FILES if _presence.exists(layout.root / name)]
     settings = load_settings(layout)
     if settings is None or not settings.ha:  # an external etcd has a CA that is not ours to replace
         names = [name for name in names if not name.startswith("pki/etcd/")]
@@ -107,7 +108,8 @@ def _other_keys(layout: Layout, present: dict[str, bytes], now: float) -> dict[s
 
 def _mesh_root(layout: Layout, root: x509.Certificate, now: float) -> dict[str, bytes]:
     directory = layout.root / "mesh"
-    has_more_files = any((directory / name).exists() for name in ("cert-chain.pem", "root-cert.pem", "ca-crl.pem"))
+    further_files = (directory / name for name in ("cert-chain.pem", "root-cert.pem", "ca-crl.pem"))
+    has_more_files = any(map(_presence.exists, further_files))
     if has_more_files or [part.oid for part in root.subject] != [x509.NameOID.ORGANIZATION_NAME]:
         report_warning(f"the mesh's CA in {directory} is your own, and stays: replace it on every control plane")
         return {}

@@ -17,7 +17,7 @@ from sextant.cluster.confinement.declarations import ENTRY_POINT_GROUP, entry_po
 from sextant.cluster.confinement.sandbox import Grant
 from sextant.cluster.layout import Layout
 from sextant.cluster.systems import System, systems
-from sextant.foundation import config
+from sextant.foundation import _presence, config
 from sextant.foundation.programs import find_program
 from sextant.wire._lent_ports import LENDABLE_PORTS
 
@@ -70,7 +70,7 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
     """
     file = layout.root / OVERRIDES_FILE
     overrides = {}
-    for name, entry in (config.read_mapping(file) if file.exists() else {}).items():
+    for name, entry in (config.read_mapping(file) if _presence.exists(file) else {}).items():
         try:
             overrides[name] = msgspec.convert(entry, Override)
         except msgspec.ValidationError as error:

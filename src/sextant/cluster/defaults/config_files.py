@@ -11,6 +11,7 @@ import orjson
 from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.fingerprints import code_fingerprint
 from sextant.images.oci.documents import as_utf8
@@ -134,7 +135,7 @@ def write_default_retention(layout: Layout) -> None:
     if any(path.exists() for path in (layout.cluster_file, layout.pki / "ca.crt", layout.root / "registry")):
         return
     for name, text in RETENTION.items():
-        if not (layout.root / name).exists():
+        if not _presence.exists(layout.root / name):
             write_atomic(layout.root / name, text)
 
 
@@ -166,7 +167,7 @@ def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
     path = layout.root / "telemetry.yaml"
     if not settings.node or settings.joined or "telemetry" in (*settings.without, *settings.displaced):
         return ""
-    text = as_utf8(path.read_bytes()).decode(errors="replace") if path.exists() else None
+    text = as_utf8(path.read_bytes()).decode(errors="replace") if _presence.exists(path) else None
     if text is None or "verify_senders" in text or _is_unedited(text, layout.root):
         return ""
     return (
@@ -178,7 +179,7 @@ def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
 def relocate_telemetry(old: Layout, new: Layout) -> None:
     """Rewrite the paths in a copied ``telemetry.yaml`` from the ``old`` data directory to the ``new`` one."""
     path = new.root / "telemetry.yaml"
-    if path.exists():
+    if _presence.exists(path):
         text = path.read_bytes()
         for name in ("telemetry", _KUBECONFIG):
             text = text.replace(_quoted(old.root / name).encode(), _quoted(new.root / name).encode())

@@ -15,6 +15,7 @@ from sextant.cluster.ha.membership import connect_etcd
 from sextant.cluster.ha.shared_keys import CONFIGURATION
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
+from sextant.foundation import _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.store.etcd_client import EtcdClient
@@ -87,5 +88,5 @@ async def differences(layout: Layout, client: EtcdClient, members: Iterable[str]
 
 def _digests(layout: Layout) -> Digests:
     key = (layout.etcd_pki / "ca.key").read_bytes()
-    present = (name for name in _COMPARED if (layout.root / name).exists())
+    present = (name for name in _COMPARED if _presence.exists(layout.root / name))
     return {name: hmac.digest(key, (layout.root / name).read_bytes(), "sha256").hex() for name in present}

@@ -17,6 +17,7 @@ from sextant.apiserver.persistence.keys import ROOT
 from sextant.cluster.ha.member import MemberError, data_directory, has_data
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir, write_atomic
 from sextant.foundation.jsonio import JSONObject
@@ -126,7 +127,7 @@ def read_set_aside(layout: Layout, file: Path) -> SetAside:
 
 def _all_ciphers(layout: Layout) -> list[Cipher]:
     file = layout.root / "encryption.yaml"
-    entries = read_encryption_config(file).resources if file.exists() else []
+    entries = read_encryption_config(file).resources if _presence.exists(file) else []
     return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
 
 

@@ -23,6 +23,7 @@ from sextant.cluster._old_defaults import CURRENT_DEFAULTS
 from sextant.cluster.ha.member import MemberError, require_member
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
+from sextant.foundation import _presence
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import make_dir, write_if_changed
 from sextant.foundation.jsonio import JSONObject
@@ -94,7 +95,7 @@ async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
     """Gather the bundle. The mesh's CA is created if there is none yet, or each machine would later make its own."""
     member = require_member(layout)
     await load_authority(Authority.create("cluster.local", SystemClock().now()), layout.root / "mesh", None, "")
-    names = [*KEYS, *(name for name in _OPTIONAL if (layout.root / name).exists())]
+    names = [*KEYS, *(name for name in _OPTIONAL if _presence.exists(layout.root / name))]
     files = {name: (layout.root / name).read_bytes() for name in names}
     members = [member.address, *member.peers.values()]
     ranges = settings.cluster_cidr, settings.service_cidr

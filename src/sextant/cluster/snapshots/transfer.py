@@ -10,6 +10,7 @@ from sextant.cluster.offsite.encryption import is_encrypted
 from sextant.cluster.snapshots import catalog
 from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.snapshot_lock import locked
+from sextant.foundation import _presence
 
 _NOT_EXPORTED = ("backup.yaml", "outbound.json")
 """They may hold this machine's keys for S3 and its proxy's password."""
@@ -26,7 +27,7 @@ def export_snapshot(layout: Layout, name: str, archive: Path) -> None:
             archives.writing(file, manifest, compress=archives.is_compressed(archive)) as tar,
         ):
             for path in catalog.paths_of(Layout(source), manifest):
-                if path not in _NOT_EXPORTED and (source / path).exists():
+                if path not in _NOT_EXPORTED and _presence.exists(source / path):
                     archives.add_tree(tar, source / path, path)
 
 

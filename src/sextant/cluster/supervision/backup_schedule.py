@@ -28,7 +28,7 @@ from sextant.cluster.offsite.locations import (
     s3_location,
 )
 from sextant.cluster.supervision.disk_floor import least_free_bytes
-from sextant.foundation import _fstab
+from sextant.foundation import _fstab, _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError, read_mapping
@@ -103,7 +103,7 @@ def read_schedule(layout: Layout) -> Schedule | None:
         ConfigError: it is invalid.
 
     """
-    if not (file := layout.root / FILE_NAME).exists():
+    if not _presence.exists(file := layout.root / FILE_NAME):
         return None
     try:
         return msgspec.convert(read_mapping(file), Schedule)
@@ -150,7 +150,7 @@ def backup_problem(layout: Layout) -> str:
 
 def backup_metrics(layout: Layout) -> list[str]:
     """Return the schedule's metrics as exposition lines; none without ``backup.yaml``. An invalid one is a failure."""
-    if not (layout.root / FILE_NAME).exists():
+    if not _presence.exists(layout.root / FILE_NAME):
         return []
     has_failed = bool(backup_problem(layout))
     lines = family("sextant_backup_last_attempt_failed", "gauge", "Whether scheduled backups fail.", int(has_failed))

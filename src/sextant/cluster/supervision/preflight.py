@@ -18,7 +18,7 @@ from sextant.cluster.supervision.node_resources import has_pod_network, other_no
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, chosen
-from sextant.foundation import extras
+from sextant.foundation import _presence, extras
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
@@ -117,33 +117,33 @@ def require_valid_files(layout: Layout, settings: ClusterSettings) -> None:
     require_api_files(layout)
     require_node_files(layout)
     require_confinement_file(layout)
-    if settings.node and (layout.root / "runtime.toml").exists():
+    if settings.node and _presence.exists(layout.root / "runtime.toml"):
         resolve_name("sextant.cluster.wiring.nodeconfig:runtime_config")(layout)
 
 
 def require_api_files(layout: Layout) -> None:
     """Raise if one of the API server's configuration files is invalid. Only the needed parsers are imported."""
     _require_api_protections(layout)
-    if (layout.root / "history.yaml").exists():
+    if _presence.exists(layout.root / "history.yaml"):
         resolve_name("sextant.apiserver.history.config:read_history_config")(layout.root / "history.yaml")
 
 
 def _require_api_protections(layout: Layout) -> None:
     for name, reader in _API_FILES.items():
-        if (layout.root / name).exists():
+        if os.path.lexists(layout.root / name):  # also a link to a disk that is not mounted
             resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
 
 
 def require_node_files(layout: Layout) -> None:
     """Validate ``kubelet.yaml`` and ``backup.yaml`` before startup, raising if either is invalid."""
     read_schedule(layout)
-    if (layout.root / "kubelet.yaml").exists():
+    if _presence.exists(layout.root / "kubelet.yaml"):
         resolve_name("sextant.node.kubeletconfig:read_kubelet_configuration")(layout.root / "kubelet.yaml")
 
 
 def require_confinement_file(layout: Layout) -> None:
     """Validate ``confinement.yaml`` before startup, as an invalid one would crash every sandboxed system."""
-    if (layout.root / "confinement.yaml").exists():
+    if _presence.exists(layout.root / "confinement.yaml"):
         resolve_name("sextant.cluster.confinement.profile:load_overrides")(layout)
 
 

@@ -11,6 +11,7 @@ from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CONFIGMAPS, INGRESSES
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
@@ -60,7 +61,7 @@ def _is_restricted(ingress: JSONObject) -> bool:
 
 def _of_telemetry(layout: Layout) -> list[str]:
     file = layout.root / "telemetry" / "explorer.db"
-    if not file.exists():
+    if not _presence.exists(file):
         return []
     try:
         with contextlib.closing(sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)) as database:

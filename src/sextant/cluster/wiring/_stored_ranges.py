@@ -9,6 +9,7 @@ from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.persistence.encryption import EncryptedBackend
 from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 from sextant.foundation._reporting import CommandError
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import StandaloneHost
@@ -56,7 +57,7 @@ async def _read_ranges(layout: Layout, store: str) -> Ranges:
 
 async def _read_object(layout: Layout, engine: Engine, group: str, plural: str, name: bytes) -> JSONObject:
     file = layout.root / "encryption.yaml"
-    ciphers = read_encryption_config(file).ciphers_of(group, plural) if file.exists() else []
+    ciphers = read_encryption_config(file).ciphers_of(group, plural) if _presence.exists(file) else []
     backend = EncryptedBackend(engine, ciphers) if ciphers else engine
     found = await backend.range(RangeRequest(resource_prefix(group, plural, built_in=True) + name))
     return dict(orjson.loads(found.kvs[0].value)) if found.kvs else {}

@@ -48,6 +48,7 @@ from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring._local_names import take_local_names
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.remote import remote_endpoint
+from sextant.foundation import _presence
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.store.factory import StoreConfig, cluster_at
@@ -123,7 +124,7 @@ def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
     path = layout.root / "scheduler.yaml"
     file = read_configuration(None)
     with ignored_if_invalid(layout, path.name, "the scheduler has its defaults"):
-        if path.exists():
+        if _presence.exists(path):
             given = read_configuration(path)
             # Only making the plug-ins checks their names and arguments.
             profiles_of(SchedulerConfig(configuration=given), connect(load_file(layout.kubeconfig).client_config()))
@@ -150,7 +151,7 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     core = ApiServerConfig(
         listeners,
         service_ranges=ServiceRanges(IPv4Network(settings.service_cidr), reserved_ports=reserved),
-        encryption=read_encryption_config(encryption) if encryption.exists() else None,
+        encryption=read_encryption_config(encryption) if _presence.exists(encryption) else None,
         shared_store=bool(store),
         profile=profile_of(settings.kubernetes_version),
     )
@@ -232,7 +233,7 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
         return ""
     file = layout.root / "registry.yaml"
     try:
-        given = read_mapping(file) if file.exists() else {}
+        given = read_mapping(file) if _presence.exists(file) else {}
     except ConfigError:  # the registry does not start, and says why
         return ""
     address = parse_address(host := str(given.get("host", "127.0.0.1")))
@@ -243,14 +244,14 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
 def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> FeaturesConfig:
     """Load the kube-apiserver configuration files found in the data directory."""
     admission = layout.root / "admission.yaml"
-    settings = read_admission_settings(admission) if admission.exists() else {}
+    settings = read_admission_settings(admission) if _presence.exists(admission) else {}
     audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
     return FeaturesConfig(
         pki,
         advertise,
         admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
-        authentication=read_authentication_config(issuers) if issuers.exists() else AuthenticationConfig(),
-        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if audit.exists() else None,
+        authentication=read_authentication_config(issuers) if _presence.exists(issuers) else AuthenticationConfig(),
+        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if _presence.exists(audit) else None,
         system_roles={system.user: system.api_rules for system in SYSTEMS if system.api_rules},
     )
 

@@ -56,7 +56,7 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
     if POD_NETWORK in settings.disabled:
         own = cni_directories(layout.node)
         base = replace(base, cni_conf_dir=own[CONFIGS], cni_bin_dirs=(own[PROGRAMS], *base.cni_bin_dirs))
-    if not (file := layout.root / "runtime.toml").exists():
+    if not _presence.exists(file := layout.root / "runtime.toml"):
         return base
     return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
 
@@ -177,4 +177,4 @@ def _own_cni_directories(layout: Layout, settings: ClusterSettings) -> dict[Path
 def _has_configured_cni(layout: Layout) -> bool:
     """Whether ``runtime.toml`` names a directory of CNI configurations."""
     file, base = layout.root / "runtime.toml", RuntimeConfig(layout.root, layout.cri_socket)
-    return file.exists() and configured(base, read_document(file)).cni_conf_dir is not None
+    return _presence.exists(file) and configured(base, read_document(file)).cni_conf_dir is not None

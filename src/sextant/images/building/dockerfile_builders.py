@@ -18,6 +18,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._temporary import work_directory
@@ -400,7 +401,7 @@ class _Buildah:
         options += await ulimit_options(self._command[0])
         options += runtime_options(work, self._home / "tmp/cache-files" if dialect.shows_lock_files else None)
         options += [*self._cache.builder_options, *self._cache.buildah_options]
-        options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
+        options += [f"--ignorefile={ignore_file}"] if _presence.exists(ignore_file) else []
         options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]
         may_delete = version < KEEPS_MOUNT_TARGETS and "--mount=" in text
         options += [] if may_delete else [f"--iidfile={work}/id"]

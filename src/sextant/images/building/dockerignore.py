@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
 
@@ -41,7 +42,7 @@ class DockerIgnore:
     def load(cls, context: Path, file: Path | None = None) -> "DockerIgnore":
         """Read ``file``, by default the build context's ``.dockerignore``. If there is none, nothing is excluded."""
         file = file or context / FILE_NAME
-        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if file.exists() else ())
+        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if _presence.exists(file) else ())
 
     @property
     def has_rules(self) -> bool:
@@ -68,7 +69,7 @@ class DockerIgnore:
 def find_ignore_file(context: Path, dockerfile: Path) -> Path | None:
     """Return the ignore file that applies to a Dockerfile build: the Dockerfile's own, else the context's."""
     files = (Path(f"{dockerfile.absolute()}{FILE_NAME}"), context / FILE_NAME, context / ".containerignore")
-    return next((file for file in files if file.exists()), None)
+    return next((file for file in files if _presence.exists(file)), None)
 
 
 def rules_without(output: Path, context: Path, dockerfile: Path) -> list[str] | None:

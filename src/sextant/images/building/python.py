@@ -14,6 +14,7 @@ from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
 
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
@@ -70,7 +71,7 @@ def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[s
     """
     with zipfile.ZipFile(wheel) as archive:
         sources = [(name, root / name) for name in archive.namelist() for root in (project, project / "src")]
-    return [name for name, source in sources if source.is_file() and ignore.excludes(source)]
+    return [name for name, source in sources if _presence.is_file(source) and ignore.excludes(source)]
 
 
 def pip_command() -> list[str]:

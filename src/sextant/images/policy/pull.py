@@ -5,6 +5,7 @@ import logging
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.registry import Deps, Factory
 from sextant.images.oci.manifest import Descriptor
 from sextant.images.oci.reference import Reference
@@ -34,7 +35,7 @@ class PolicyVerifier:
 
     @property
     def is_idle(self) -> bool:
-        return not (self.config.file or self.cluster_file.exists())
+        return not (self.config.file or _presence.exists(self.cluster_file))
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
         verdict = await verify_image(
@@ -45,7 +46,7 @@ class PolicyVerifier:
 
     def _policies(self) -> list[Policy]:
         own = load_policies(Path(self.config.file)) if self.config.file else []
-        return own + (load_policies(self.cluster_file) if self.cluster_file.exists() else [])
+        return own + (load_policies(self.cluster_file) if _presence.exists(self.cluster_file) else [])
 
 
 def create(config: PullConfig, requires: Deps) -> PolicyVerifier:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from sextant.foundation import _presence
 from sextant.foundation.go.durations import parse_seconds
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import DEFAULT_HOST
@@ -77,7 +78,7 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
     own = default_host(registry, plain_http=plain_http)
     for directory in directories:
         for name in (_directory_name(registry), registry, "_default"):
-            if (directory / name).is_dir():
+            if _presence.is_dir(directory / name):
                 return _configured(directory / name, own)
     return [own]
 
@@ -85,7 +86,7 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
 def is_configured(registry: str, directories: Sequence[Path]) -> bool:
     """Whether this registry has its own ``certs.d``-style host directory; ``_default`` does not count."""
     names = (_directory_name(registry), registry)
-    return any((directory / name).is_dir() for directory in directories for name in names)
+    return any(_presence.is_dir(directory / name) for directory in directories for name in names)
 
 
 def _directory_name(registry: str) -> str:
@@ -96,7 +97,7 @@ def _directory_name(registry: str) -> str:
 
 def _configured(directory: Path, own: RegistryHost) -> list[RegistryHost]:
     file = directory / "hosts.toml"
-    if file.exists():
+    if _presence.exists(file):
         try:
             return parse_hosts(tomllib.loads(file.read_text()), directory, own)
         except (tomllib.TOMLDecodeError, UnicodeDecodeError, InvalidArgumentError) as problem:
@@ -181,6 +182,6 @@ def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
     """
     certificates = sorted(directory.glob("*.cert"))
     keys = (certificate.with_suffix(".key") for certificate in certificates)
-    pairs = tuple((one, key if key.exists() else one) for one, key in zip(certificates, keys, strict=True))
+    pairs = tuple((one, key if _presence.exists(key) else one) for one, key in zip(certificates, keys, strict=True))
     authorities = tuple(sorted(directory.glob("*.crt")))
     return replace(own, ca_files=authorities, client_pairs=pairs, skip_verify=own.skip_verify and not authorities)

@@ -7,6 +7,7 @@ from typing import Final
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, SECRETS
 from sextant.client.rest import RestClient
+from sextant.foundation import _presence
 from sextant.foundation.files import make_dir, write_atomic
 from sextant.mesh.ca.authority import FILES, Authority
 
@@ -34,7 +35,8 @@ async def load_authority(
         return fresh
     if secret is None and directory is not None:
         _keep_if_none(fresh, directory)
-        return Authority({name: (directory / name).read_bytes() for name in FILES if (directory / name).exists()})
+        names = [name for name in FILES if _presence.exists(directory / name)]
+        return Authority({name: (directory / name).read_bytes() for name in names})
     if client is None:
         return fresh
     if secret is None:
@@ -68,7 +70,7 @@ def _keep_if_none(fresh: Authority, directory: Path) -> None:
     A key without a certificate is treated as the user's and kept, unless a marker file shows an interrupted write.
     """
     certificate, pending = directory / "ca-cert.pem", directory / ".ca-cert.pending"
-    if certificate.exists() or ((directory / "ca-key.pem").exists() and not pending.exists()):
+    if _presence.exists(certificate) or (_presence.exists(directory / "ca-key.pem") and not _presence.exists(pending)):
         return
     make_dir(directory)
     pending.touch()

@@ -11,6 +11,7 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.events import EventRecorder
 from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.client.rest import DeleteOptions, RestClient
+from sextant.foundation import _presence
 from sextant.foundation._inventory import InventoryError
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -108,7 +109,7 @@ class VolumeReclaimer:
         """Delete a volume's directory, or say in an event why not."""
         name = volume["metadata"]["name"]
         directory = self._volumes_dir / name
-        if self._provisioned is None and not directory.exists() and not directory.is_symlink():
+        if self._provisioned is None and not _presence.exists(directory) and not directory.is_symlink():
             return True  # as on a simulated node, whose cluster settles without waiting for threads
         try:
             kept = await asyncio.to_thread(self._remove, directory)

@@ -13,7 +13,7 @@ from pathlib import Path
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import closest, listing
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes._chart_reads import KeyPath, Reads, lineage
 from sextant.plan.model import PlanError
@@ -66,7 +66,7 @@ def read_chart(path: Path) -> Chart:
     try:
         if not path.is_dir():
             return _chart(_unpacked(path.read_bytes()))
-        files = {file.relative_to(path).as_posix(): file for file in path.rglob("*") if file.is_file()}
+        files = {file.relative_to(path).as_posix(): file for file in path.rglob("*") if _presence.is_file(file)}
         return _chart({name: file.read_bytes() for name, file in files.items() if not name.startswith(".")})
     except (OSError, EOFError, zlib.error, tarfile.TarError, yamlio.YAMLError, RecursionError) as error:
         raise PlanError(f"cannot read the chart {path.name} ({type(error).__name__})") from error

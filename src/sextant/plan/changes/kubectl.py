@@ -15,7 +15,7 @@ from sextant.apimachinery import meta
 from sextant.client._apply.manifests import SUFFIXES, Manifest, ManifestError, fetch_manifests, parse_manifests
 from sextant.client.resources import CONFIGMAPS, JOBS, PODS, SECRETS
 from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation._platform.text import decode
 from sextant.foundation.jsonio import JSONObject
@@ -172,7 +172,7 @@ def _files(name: str, *, recursive: bool) -> list[str]:
     if not Path(name).is_dir():
         return [name]
     paths = sorted(Path(name).glob("**/*" if recursive else "*"))
-    return [str(path) for path in paths if path.suffix in SUFFIXES and path.is_file()]
+    return [str(path) for path in paths if path.suffix in SUFFIXES and _presence.is_file(path)]
 
 
 def _parse(name: str, content: bytes) -> list[Manifest]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.images.building._buildkit.adaptation import Adaptation, context_name
 from sextant.images.building._buildkit.transcript import Transcript
 from sextant.images.building._context_copy import copy_sources
@@ -131,7 +132,7 @@ class BuildKitBuild:
         definition = work / "definition"
         definition.mkdir()
         (definition / "Dockerfile").write_text(self._adaptation.text, errors="surrogateescape")
-        rules = request.ignore_file.read_bytes() if request.ignore_file.exists() else b""
+        rules = request.ignore_file.read_bytes() if _presence.exists(request.ignore_file) else b""
         (definition / "Dockerfile.dockerignore").write_bytes(rules + b"\n")  # if empty, the context's would apply
         sources = {"."} if self._triggers else self._dockerfile.context_sources()
         flags = ["--frontend=dockerfile.v0", f"--local=dockerfile={definition}"]
