@@ -305,6 +305,7 @@ LINUX_ONLY = {
 for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
+os.process_cpu_count = os.cpu_count  # as on a system without sched_getaffinity
 
 def hide(event, arguments):
     if event in ("open", "os.scandir", "os.listdir") and str(arguments[0]).startswith(("/proc", "/sys")):
