@@ -54,7 +54,9 @@ def image(tmp_path_factory):
     folders = {folder for file in files for folder in file.parents[:-1]} | {Path("/usr/share/zoneinfo")}
     entries = {str(folder)[1:]: FileEntry(mode=0o755, is_directory=True) for folder in sorted(folders)}
     entries |= {str(file)[1:]: FileEntry(file.read_bytes(), 0o755) for file in sorted(files)}
-    config = {"Env": [PATH], "Cmd": ["sh", "-ec", START], "StopSignal": "SIGINT"}
+    # The machine may find a library through its ld.so.cache, which the image lacks.
+    library_path = ":".join(sorted({str(Path(library).parent) for library in libraries}))
+    config = {"Env": [PATH, f"LD_LIBRARY_PATH={library_path}"], "Cmd": ["sh", "-ec", START], "StopSignal": "SIGINT"}
     archive = tmp_path_factory.mktemp("postgres") / "image.tar"
     write_archive(archive, [layer_of(IMAGE), write_layer(entries)], name=IMAGE, config=config)
     return archive
