@@ -117,8 +117,10 @@ def write_java(folder):
     shutil.copy(next(PACKAGES.glob("jars/postgresql-*.jar")), folder / "app/driver.jar")
     modules = "java.se,jdk.httpserver,jdk.unsupported,jdk.management"
     subprocess.run([peer("jlink"), "--add-modules", modules, "--output", folder / "app/jre"], check=True)
-    # apt-get is there for its shared libraries, which include those that the JVM needs.
-    write_recipe(folder, [peer("apt-get")], ["/app/jre/bin/java", "-cp", "/app:/app/driver.jar", "App"])
+    # These two are there for their shared libraries, which include all that Java needs.
+    jvm = folder / "app/jre/lib/server/libjvm.so"
+    jvm.chmod(0o755)
+    write_recipe(folder, [peer("apt-get"), str(jvm)], ["/app/jre/bin/java", "-cp", "/app:/app/driver.jar", "App"])
 
 
 def write_recipe(folder, programs, command):
