@@ -12,6 +12,7 @@ from sextant.client import kubeconfig
 from sextant.client._apply.manifests import read_manifests
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.preflight import require_protections
+from sextant.cluster.wiring.controlplane import _edges
 from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.images.building.dockerignore import find_ignore_file
@@ -89,3 +90,10 @@ def test_a_cluster_does_not_start_without_a_linked_protection(tmp_path, name):
     (tmp_path / name).symlink_to("unmounted/disk")
     with pytest.raises(SextantError, match=name):
         require_protections(Layout(tmp_path))
+
+
+@pytest.mark.parametrize("name", ["admission.yaml", "audit-policy.yaml", "authentication.yaml"])
+def test_a_control_plane_does_not_restart_without_a_linked_protection(tmp_path, name):
+    (tmp_path / name).symlink_to("unmounted/disk")
+    with pytest.raises(SextantError, match=name):
+        _edges(Layout(tmp_path), None, None)

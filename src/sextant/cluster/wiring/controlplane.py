@@ -4,6 +4,7 @@ In two stages: the API server is ready before the controllers and the scheduler 
 """
 
 import asyncio
+import os
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
@@ -151,7 +152,7 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     core = ApiServerConfig(
         listeners,
         service_ranges=ServiceRanges(IPv4Network(settings.service_cidr), reserved_ports=reserved),
-        encryption=read_encryption_config(encryption) if _presence.exists(encryption) else None,
+        encryption=read_encryption_config(encryption) if os.path.lexists(encryption) else None,
         shared_store=bool(store),
         profile=profile_of(settings.kubernetes_version),
     )
@@ -242,16 +243,16 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
 
 
 def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> FeaturesConfig:
-    """Load the kube-apiserver configuration files found in the data directory."""
+    """Load the kube-apiserver configuration files in the data directory. A link that leads nowhere is an error."""
     admission = layout.root / "admission.yaml"
-    settings = read_admission_settings(admission) if _presence.exists(admission) else {}
+    settings = read_admission_settings(admission) if os.path.lexists(admission) else {}
     audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
     return FeaturesConfig(
         pki,
         advertise,
         admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
-        authentication=read_authentication_config(issuers) if _presence.exists(issuers) else AuthenticationConfig(),
-        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if _presence.exists(audit) else None,
+        authentication=read_authentication_config(issuers) if os.path.lexists(issuers) else AuthenticationConfig(),
+        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if os.path.lexists(audit) else None,
         system_roles={system.user: system.api_rules for system in SYSTEMS if system.api_rules},
     )
 

@@ -84,9 +84,8 @@ def pip_command() -> list[str]:
     elif program := shutil.which("pip3") or shutil.which("pip"):
         pip = [program, "--python", sys.executable]
     else:
-        remedy = (
-            f"run 'uv pip install --python {sys.executable} pip'"  # a distribution's may be too old for this Python
-        )
+        # A distribution's pip may be too old for this Python.
+        remedy = f"run 'uv pip install --python {sys.executable} pip'"
         raise UnavailableError(f"Python packages are installed by pip, and there is none: {remedy}")
     return [*pip, "--disable-pip-version-check"]
 
