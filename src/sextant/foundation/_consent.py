@@ -1,0 +1,49 @@
+"""Ask the user before a command deletes data, grants privileges or installs packages. No answer means no."""
+
+import os
+import sys
+
+import click
+
+from sextant.foundation._platform.terminals import is_terminal
+from sextant.foundation.terminal import escape_terminal
+
+
+class UnansweredError(click.UsageError):
+    """A command needs consent, and has no terminal to ask at."""
+
+    def __init__(self, subject: str) -> None:
+        super().__init__(f"there is no terminal to ask whether {subject}: add --yes to agree")
+
+
+def can_ask() -> bool:
+    """Return whether standard input is a terminal. Text from a pipe or a file is no answer."""
+    return sys.stdin is not None and sys.stdin.isatty() and is_terminal(sys.stdin.fileno())
+
+
+def show_question(question: str) -> None:
+    """Print a yes-or-no question on the terminal, even if standard error is redirected."""
+    prompt = f"{escape_terminal(question)} [y/N] "
+    if sys.platform == "win32" or sys.stderr.isatty():
+        click.echo(prompt, nl=False, err=True)
+        return
+    with open(os.ttyname(sys.stdin.fileno()), "w", encoding="utf-8") as terminal:  # noqa: PTH123
+        terminal.write(prompt)
+
+
+def is_yes(answer: str) -> bool:
+    return answer.strip().lower() in ("y", "yes")
+
+
+def require_consent(question: str, *, yes: bool, subject: str) -> None:
+    """End the command unless ``--yes`` was given or the user agrees at the terminal.
+
+    ``subject`` completes "whether ..." in the refusal that a script gets.
+    """
+    if yes:
+        return
+    if not can_ask():
+        raise UnansweredError(subject)
+    show_question(question)
+    if not is_yes(sys.stdin.readline()):
+        raise click.Abort
