@@ -21,6 +21,7 @@ from tests.support.releases import (
     last_release,
     release_tree,
     second_release,
+    sixth_release,
     third_release,
 )
 from tests.support.stalls import steady_time
@@ -40,6 +41,7 @@ __all__ = [
     "release_tree",
     "rootless_docker",
     "second_release",
+    "sixth_release",
     "steady_time",
     "third_release",
 ]

@@ -74,7 +74,7 @@ SUPERSEDED_LINES = {
     "! statefulset/db in default: restarts 1 pod with DOWNTIME (ready: 1 before, 0 at fewest, 1 after)",
     "spec.containers[db].resources.requests.memory: 1Gi -> 2Gi",
 }
-SHOWN_RELEASES = ["fifth", "last"]
+SHOWN_RELEASES = ["last"]
 
 
 @long_test

@@ -112,9 +112,9 @@ def test_kubectl_replaces_a_facade_with_the_users_own_deployment(compose):
     assert compose("ps -q").lines == before
 
 
-def test_a_project_of_the_last_release_gets_facades_without_new_containers(compose, last_release):
+def test_a_project_of_0_4_0_gets_facades_without_new_containers(compose, sixth_release):
     define(compose, "v1")
-    compose("up -d", f"PYTHONPATH={last_release / 'src'}")
+    compose("up -d", f"PYTHONPATH={sixth_release / 'src'}")
     kubectl, before = kubectl_of(compose), compose("ps -aq").lines
     compose("exec web touch /go")
     kubectl.ok("rollout status deploy/web --timeout=80s")

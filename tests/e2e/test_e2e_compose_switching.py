@@ -289,8 +289,8 @@ def test_another_folders_project_of_docker_compose_is_left_alone(project, namesa
     assert project("sextant", "run --rm -T db ls /v/named").lines == ["kept"]
 
 
-def test_up_resolves_the_duplicate_that_the_last_release_has_made(project, last_release):
-    released = f"PYTHONPATH={last_release / 'src'}"
+def test_up_resolves_the_duplicate_that_0_4_0_has_made(project, sixth_release):
+    released = f"PYTHONPATH={sixth_release / 'src'}"
     project("docker", "up -d")
     project.write("docker")
     project("docker", "stop")
@@ -302,11 +302,11 @@ def test_up_resolves_the_duplicate_that_the_last_release_has_made(project, last_
 
 
 @needs_buildah
-def test_what_the_last_release_has_made_is_kept_and_suits_docker_compose(project, last_release):
+def test_what_0_4_0_has_made_is_kept_and_suits_docker_compose(project, sixth_release):
     (project.folder / "Dockerfile").write_text("FROM busybox\nRUN echo $RANDOM$RANDOM >/built\n")
     project.define(db=DATABASE | {"build": ".", "image": f"{project.name}/api:2"})
     # That release would take an installed crun, which refuses hybrid cgroups.
-    project("sextant", "up -d", f"PYTHONPATH={last_release / 'src'}", "BUILDAH_RUNTIME=runc")
+    project("sextant", "up -d", f"PYTHONPATH={sixth_release / 'src'}", "BUILDAH_RUNTIME=runc")
     project.write("sextant")
     before = project.containers()["db-1"]["Id"]
     project.engine.restart_node()

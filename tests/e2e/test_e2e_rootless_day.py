@@ -313,7 +313,7 @@ volumes: {shared: , own: }
 
 
 @pytest.mark.parametrize("start", ["compose --yes up --detach", "dev --once --yes"])
-def test_services_keep_what_they_wrote_under_the_last_release(rootless_docker, start):
+def test_services_keep_what_they_wrote_under_0_4_0(rootless_docker, start):
     with open_folder("releases-") as sources, open_folder("upgrade-") as root:
         machine = Machine(root, Releases(sources), "0.4.0", is_rootless=True)
         machine.project.mkdir(parents=True)

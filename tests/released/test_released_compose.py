@@ -118,11 +118,11 @@ def test_the_way_back_to_a_release_without_the_engine_leaves_no_container_runnin
     assert compose("exec db cat /data/index.html").lines == ["started"] * 2
 
 
-def test_the_last_release_gets_its_running_containers_back_without_facades(cluster, last_release, tmp_path):
+def test_0_4_0_gets_its_running_containers_back_without_facades(cluster, sixth_release, tmp_path):
     def deployments():
         return cluster.run([sys.executable, "-m", "sextant", "get", "deploy", "-n", "dev-shop", "-o", "name"]).lines
 
-    old = on_release(last_release, cluster)
+    old = on_release(sixth_release, cluster)
     compose = Compose(old, tmp_path / "shop")
     compose.define(top={"volumes": {"data": {}}}, db=DB)
     compose("up -d")
@@ -138,10 +138,10 @@ def test_the_last_release_gets_its_running_containers_back_without_facades(clust
 
 
 @needs_buildah
-def test_buildkit_recreates_no_container_of_the_last_release_until_an_edit(cluster, last_release, tmp_path):
+def test_buildkit_recreates_no_container_of_0_4_0_until_an_edit(cluster, sixth_release, tmp_path):
     require_peers()
     cluster.prefix += ["env", f"PATH={os.environ['PATH']}:{PROGRAMS}"]
-    compose = Compose(on_release(last_release, cluster), tmp_path / "shop")
+    compose = Compose(on_release(sixth_release, cluster), tmp_path / "shop")
     (compose.folder / "api").mkdir()
     steps = "USER 0\nCOPY version /\nRUN --mount=type=cache,sharing=locked,target=/a/b echo $$ >/made"
     (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\n{steps}\n")

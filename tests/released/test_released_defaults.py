@@ -32,7 +32,7 @@ def layout(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("role", "defaults"), [("third", "0.1.0"), ("fourth", "0.2.0"), ("fifth", "0.2.0"), ("last", "0.2.0")]
+    ("role", "defaults"), [("third", "0.1.0"), *((role, "0.2.0") for role in ("fourth", "fifth", "sixth", "last"))]
 )
 def test_a_cluster_keeps_the_defaults_of_the_release_that_made_it(layout, release_tree, role, defaults):
     environment = os.environ | {"PYTHONPATH": str(release_tree(role) / "src")}

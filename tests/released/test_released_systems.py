@@ -151,6 +151,7 @@ def stored(kubectl):
         pytest.param("second", marks=pytest.mark.long),
         pytest.param("fourth", marks=pytest.mark.long),
         pytest.param("fifth", marks=pytest.mark.long),
+        pytest.param("sixth", marks=pytest.mark.long),
         pytest.param("last", marks=pytest.mark.ci),
     ],
 )
@@ -298,7 +299,7 @@ def test_the_documented_ports_are_those_that_listen(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("role", ["second", "fourth", "fifth", "last"])
+@pytest.mark.parametrize("role", ["second", "fourth", "fifth", "sixth", "last"])
 def test_the_release_finds_everything_after_a_rollback(role, request, tmp_path_factory):
     with upgraded_from(role, request, tmp_path_factory.mktemp("rollback")) as (cluster, before):
         assert before["workload"].failed_calls() == []

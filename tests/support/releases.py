@@ -14,7 +14,8 @@ RELEASES = {
     "third": "2acaf782",
     "fourth": "fb7e2890",
     "fifth": "89446eaf",
-    "last": "e772ee7d9",
+    "sixth": "e772ee7d9",
+    "last": "a97d2dc8b",
 }
 """Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
 NEED_LINUX_CALLS = [RELEASES[role] for role in ("first", "second", "third")]
@@ -73,6 +74,11 @@ def fourth_release(release_tree: Callable[[str], Path]) -> Path:
 @pytest.fixture(scope="session")
 def fifth_release(release_tree: Callable[[str], Path]) -> Path:
     return release_tree("fifth")
+
+
+@pytest.fixture(scope="session")
+def sixth_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("sixth")
 
 
 @pytest.fixture(scope="session")

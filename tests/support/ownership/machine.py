@@ -28,7 +28,7 @@ from tests.support.rootless import BECOME, OUTSIDE, USER, preparation
 
 PROJECT = "shop"
 CURRENT = "current"
-COMMITS = {"0.3.0": RELEASES["fifth"], "0.4.0": RELEASES["last"]}
+COMMITS = {"0.3.0": RELEASES["fifth"], "0.4.0": RELEASES["sixth"]}
 DISK_BYTES = 1 << 30  # The copy of the package that a rollback needs is made only with 512 MiB free.
 BOOT = """
 mount -t tmpfs -o size=16m none /dev/shm
