@@ -13,14 +13,10 @@ from typing import Any, ClassVar, Generic, TypeVar, get_origin, get_type_hints
 
 import msgspec
 
-from sextant.foundation import yamlio
-from sextant.foundation.errors import SextantError
+from sextant.foundation import _presence, yamlio
+from sextant.foundation.errors import ConfigError as ConfigError  # noqa: PLC0414 - callers take it from here
 
 S = TypeVar("S")
-
-
-class ConfigError(SextantError):
-    """A configuration key is unknown or its value is invalid. The message names the path and the origin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,17 +108,20 @@ def _read_file(known: Mapping[str, Any], file: Path) -> dict[str, Any]:
     return dict(_flat(known, read_mapping(file), ""))
 
 
-def read_mapping(file: Path) -> dict[str, Any]:
-    """Read a YAML file whose top level is a mapping; an empty file gives an empty mapping.
+def read_mapping(file: Path, *, missing_ok: bool = False) -> dict[str, Any]:
+    """Read a YAML file whose top level is a mapping. An empty file gives an empty mapping.
+
+    So does an absent one if ``missing_ok``.
 
     Raises:
         ConfigError: it cannot be read, or has no mapping at its top.
 
     """
+    content = _presence.read_settings(file)
+    if content is None and not missing_ok:
+        raise ConfigError(f"cannot read configuration file {file}: No such file or directory")
     try:
-        document = yamlio.load(file.read_bytes())
-    except OSError as exc:
-        raise ConfigError(f"cannot read configuration file {file}: {exc.strerror}") from exc
+        document = yamlio.load(content or b"")
     except yamlio.YAMLError as exc:
         raise ConfigError(f"{file}: {exc}") from exc
     if document is None:

@@ -5,6 +5,10 @@ class SextantError(Exception):
     """The base class of all exceptions that Sextant raises for callers to catch."""
 
 
+class ConfigError(SextantError):
+    """A configuration cannot be read, or has an unknown key or an invalid value. The message names the place."""
+
+
 def flatten(exc: BaseException) -> list[BaseException]:
     """Return the leaf exceptions of nested exception groups, in order.
 

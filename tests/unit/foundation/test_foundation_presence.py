@@ -1,0 +1,48 @@
+"""Only a file that is truly not there counts as absent."""
+
+import pytest
+
+from sextant.foundation import _presence
+from sextant.foundation.config import ConfigError, read_mapping
+from tests.support.other_user import locked_out_of, public_folder
+
+
+def test_absent_settings_differ_from_empty_ones(tmp_path):
+    (tmp_path / "empty").touch()
+    (tmp_path / "link").symlink_to("empty")
+    (tmp_path / "here").symlink_to(".")
+    names = ["empty", "link", "absent", "absent/below", "here/absent"]
+    assert [_presence.read_settings(tmp_path / name) for name in names] == [b"", b"", None, None, None]
+    assert read_mapping(tmp_path / "absent", missing_ok=True) == {}
+    with pytest.raises(ConfigError, match="No such file"):
+        read_mapping(tmp_path / "absent")
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [
+        ("dangling", "it is a link to unmounted/disk, which does not exist"),
+        ("dangling/config.yaml", ".*/dangling is a link to unmounted/disk"),
+        ("loop", "Too many levels of symbolic links"),
+        ("folder", "Is a directory"),
+    ],
+)
+def test_settings_that_cannot_be_opened_are_an_error(tmp_path, name, cause):
+    (tmp_path / "dangling").symlink_to("unmounted/disk")
+    (tmp_path / "loop").symlink_to("loop")
+    (tmp_path / "folder").mkdir()
+    with pytest.raises(ConfigError, match=f"{name}: {cause}"):
+        read_mapping(tmp_path / name, missing_ok=True)
+
+
+def test_a_closed_folder_is_an_error():
+    with public_folder() as top:
+        (top / "closed").mkdir()
+        (top / "closed/a.yaml").touch()
+        (top / "link").symlink_to("closed")
+        assert sorted(_presence.walk(top)) == [top / "closed", top / "closed/a.yaml", top / "link"]
+        with locked_out_of(top / "closed"):
+            with pytest.raises(PermissionError, match="closed"):
+                list(_presence.walk(top))
+            with pytest.raises(ConfigError, match=r"a\.yaml: Permission denied"):
+                _presence.has_settings(top / "closed/a.yaml")
