@@ -73,7 +73,7 @@ def test_a_released_project_keeps_its_data_and_ports_in_both_forms(compose, rele
         compose("down -t0")
         compose("up -d")
     check(everything, has_workloads=False)
-    dev(compose, "--delete --volumes")
+    dev(compose, "--delete --volumes --yes")
     until(lambda: not objects(compose, "pods,services,persistentvolumeclaims"), 60)
 
 
@@ -338,7 +338,7 @@ def test_both_forms_mount_the_volume_of_a_docker_client(compose, is_external):
     compose("exec db touch /v/workload")
     with pytest.raises(EngineError, match="volume is in use"):
         engine.delete(f"/volumes/{name}")
-    dev(compose, "--delete --volumes")
+    dev(compose, "--delete --volumes --yes")
     assert compose("run --rm db ls /v").lines == ["container", "workload"]
     compose("down -v")
     until(lambda: not objects(compose, "pods"), 60)

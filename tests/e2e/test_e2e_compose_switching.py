@@ -171,7 +171,7 @@ def test_dev_takes_over_from_docker_compose_and_back(project, steps):
     project("docker", "up -d")
     assert project.folders_with("docker", "later") == EVERYTHING
     project("dev", "--once")
-    project("dev", "--delete --volumes")
+    project("dev", "--delete --volumes --yes")
     project("docker", "up -d")
     assert project.folders_with("docker") == []
 

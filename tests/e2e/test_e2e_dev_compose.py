@@ -272,6 +272,6 @@ services:
     project.cluster.stop()
     project.cluster.start(*FLAGS)
     assert_row_is_there()
-    assert project.dev("--delete", "--volumes").code == 0
+    assert project.dev("--delete", "--volumes", "--yes").code == 0
     until(lambda: not list(project.cluster.data_dir.glob("node/volumes/*/PG_VERSION")), 60)
     assert project.get("persistentvolumeclaims") == []

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sextant.cli._conventions.consent import ask_at_terminal
 from sextant.cli._conventions.spellings import RespelledOption
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.registries import build_arg_option
@@ -18,6 +17,7 @@ from sextant.cli.trust import take_trust, trust_options
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 if TYPE_CHECKING:
     from sextant._project.builds.options import DevOptions
@@ -179,7 +179,7 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         raise click.UsageError("--volumes goes with --delete")
     if flags["volumes"]:
         question = f"Delete the application of {directory.absolute()} with its volumes and the data in them?"
-        ask_at_terminal(question, yes=flags.get("approves_all", False))
+        require_consent(question, yes=flags["approves_all"], subject="the volumes may be deleted")
     options, layout = _options(directory, once=once, **flags), Layout(data_dir)
     if flags.get("docker") and not delete:  # --delete removes containers anyway
         return _run_as_containers(options, layout, connection, is_local=flags["local"])
