@@ -204,7 +204,7 @@ def _variables(env_files: Sequence[Path]) -> dict[str, str]:
     for file in (file for file in env_files if str(file) != os.devnull):
         if not file.is_file():
             raise DevError(f"couldn't find env file: {file}")
-        values |= read_env_file(file, {**values, **os.environ}, set())
+        values |= read_env_file(file, os.environ, set(), earlier=values)
     return {**values, **os.environ}
 
 

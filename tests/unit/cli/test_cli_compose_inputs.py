@@ -129,3 +129,16 @@ def test_config_without_interpolation_has_what_is_implied():
 def test_config_lists_the_models_that_services_use():
     define("services: {a: {image: a, models: [chat]}}\nmodels: {chat: {model: ai/small}, spare: {model: ai/large}}")
     assert compose("config --models").stdout == "ai/small\n"
+
+
+def test_a_line_of_an_env_file_counts_before_that_of_an_earlier_file(folder):  # noqa: F811
+    (folder / "local.env").write_text('DB=local\nURL="db://${DB}"\nNAME=shop\n')
+    (folder / "staging.env").write_text('BEFORE=$DB\nDB=staging\nURL="db://${DB}/${NAME}"\n')
+    (folder / "inner.yaml").write_text("services: {included: {image: i, environment: [BEFORE, URL]}}")
+    files = "[local.env, staging.env]"
+    own = define(
+        f"{{include: [{{path: inner.yaml, env_file: {files}}}], services: {{own: {{image: i, env_file: {files}}}}}}}"
+    )
+    flagged = load_definition(Choice(files=("inner.yaml",), env_files=("local.env", "staging.env")))
+    for service in (own.services["own"], own.services["included"], flagged.services["included"]):
+        assert (service["environment"]["BEFORE"], service["environment"]["URL"]) == ("local", "db://staging/shop")

@@ -189,7 +189,7 @@ class _Loader:
         values: dict[str, str] = {}
         for file in env_files:
             if self._is_readable(file, "the file"):
-                values |= read_env_file(file, {**values, **environment}, self.unset, self._boundary)
+                values |= read_env_file(file, environment, self.unset, self._boundary, values)
         return {**values, **environment}
 
     def _location(self, file: Path) -> Location:
@@ -336,13 +336,13 @@ class _Loader:
         own = {name: value for name, value in service.get("environment", {}).items() if value is not None}
         values: dict[str, str] = {}
         for entry in service.pop("env_file", ()) if self._tally.reading.reads_env_files else ():
-            file, known = Path(entry["path"]), {**values, **own, **variables}
+            file, known = Path(entry["path"]), {**own, **variables}
             if entry["path"] != os.devnull and (entry["required"] or self._is_readable(file, "the env_file")):
                 self._require(file, "the env_file", at / "env_file")
                 if "format" in entry:
-                    values |= read_raw_env_file(file, known, self._boundary)
+                    values |= read_raw_env_file(file, values | known, self._boundary)
                 else:
-                    values |= read_env_file(file, known, self.unset, self._boundary)
+                    values |= read_env_file(file, known, self.unset, self._boundary, values)
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):
             self._require(Path(path), "the label_file", at / "label_file")

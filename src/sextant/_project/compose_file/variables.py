@@ -86,12 +86,19 @@ def _evaluate(expression: str, variables: Mapping[str, str], unset: set[str]) ->
 
 
 def read_env_file(
-    file: Path, variables: Mapping[str, str], unset: set[str], boundary: Boundary = UNBOUNDED
+    file: Path,
+    variables: Mapping[str, str],
+    unset: set[str],
+    boundary: Boundary = UNBOUNDED,
+    earlier: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return the variables of a ``.env`` file. Its values may refer to ``variables`` and to its earlier lines."""
+    """Return the variables of a ``.env`` file.
+
+    A name in a value is looked up in ``variables``, then in the lines above it, then in those of ``earlier`` files.
+    """
     text = as_utf8(boundary.read(file)).decode(errors="replace").replace("\r\n", "\n")
     values: dict[str, str] = {}
-    known, position, length = dict(variables), 0, 0
+    known, position, length = {**(earlier or {}), **variables}, 0, 0
     while (skipped := _SKIPPED.match(text, position)) and (position := skipped.end()) < len(text):
         try:
             if not (match := _ASSIGNMENT.match(text, position)):
