@@ -162,7 +162,7 @@ def restore() -> Iterator[Result]:
         for _ in range(ROUNDS):
             site.damage()
             began = CLOCK.monotonic()
-            site.run("snapshot", "restore", "good")
+            site.run("snapshot", "restore", "-y", "good")
             commands.append(CLOCK.monotonic() - began)
             site.wait_ready()
             totals.append(CLOCK.monotonic() - began)

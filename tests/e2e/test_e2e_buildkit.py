@@ -402,5 +402,5 @@ def test_the_cache_is_measured_and_pruned_by_every_command(engine, name):
     assert engine.ok("POST", "/build/prune", all=1, filters={"label": ["a=b"]})["CachesDeleted"] is None
     pruned = engine.ok("POST", "/build/prune", all=1, filters={"id": [record["ID"]]})
     assert pruned == {"CachesDeleted": [record["ID"]], "SpaceReclaimed": record["Size"]}
-    assert "deleted BuildKit's cache" in engine.cluster.sextant("image prune").out
+    assert "deleted BuildKit's cache" in engine.cluster.sextant("image prune -y").out
     assert cache_records(engine) == []

@@ -94,7 +94,7 @@ def test_dev_pipelines_and_sidecars_work_on_a_worker_until_it_is_removed(tmp_pat
         assert first.succeed("curl", "--silent", "--noproxy", "*", url) == "from the worker"
         assert [pod["spec"]["nodeName"] for pod in get(first, "pods -n site")["items"]] == [worker.name]
 
-        first.sextant("node", "remove", worker.name)
+        first.sextant("node", "remove", "-y", worker.name)
         refused = worker.run(*SEXTANT, "image", "pull", PUSHED)
         assert refused.code == 1
         assert "this certificate revoked" in refused.err

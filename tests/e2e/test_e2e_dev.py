@@ -201,7 +201,7 @@ def test_a_dockerfile_is_built_on_the_nodes_image_and_its_failures_leave_nothing
     builds = [project.cluster.sextant("image build", "--load", "-t", "site:2", str(project.folder)) for _ in range(2)]
     assert ["Using cache" in build.err.partition("RUN true")[2] for build in builds] == [False, True]
     assert "docker.io/library/site:1" in project.cluster.sextant("image ls").out
-    assert project.cluster.sextant("image prune", timeout=120).code == 0
+    assert project.cluster.sextant("image prune -y", timeout=120).code == 0
     assert not (cache / "v1").exists()
     assert IMAGE in project.cluster.sextant("image ls").out
 

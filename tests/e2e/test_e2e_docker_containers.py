@@ -313,7 +313,7 @@ def test_containers_outlast_restores(private):
     sextant(private, "snapshot save", "older", "--state-only")
     newer = private.start(SERVER, HostConfig=policy("always"))
     has_run(private, newer, 1)
-    sextant(private, "snapshot restore", "older")
+    sextant(private, "snapshot restore -y", "older")
     until(private.answers)
     assert state(private, newer)["Status"] == "created"
     private.ok("POST", f"/containers/{newer}/start")

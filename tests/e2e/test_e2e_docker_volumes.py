@@ -67,7 +67,7 @@ def test_backups_and_snapshots_have_a_volumes_files(docker, name, tmp_path):
     sextant("snapshot save", "volumes")
     docker.run("echo after > /data/saved", **binds(f"{name}:/data"))
     docker.ok("DELETE", f"/volumes/{name}")
-    sextant("snapshot restore", "volumes")
+    sextant("snapshot restore -y", "volumes")
     until(docker.answers)
     assert docker.run("cat /data/saved", **binds(f"{name}:/data")).out == "before\n"
 

@@ -112,7 +112,7 @@ def test_a_cluster_converts_grows_and_outlives_its_first_machine(machines: list[
 
     crash(first)
     after = write(second, "after")
-    succeed(second, "member remove", "cp1")
+    succeed(second, "member remove -y", "cp1")
     assert "2 of 2 voting members healthy" in succeed(second, "member list")
     assert "would split the cluster" in refusal(second, "member reset", "--yes")
 
@@ -163,7 +163,7 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
     succeed(first, "token delete", words[3])
     crash(third)
     succeed(third, "join", *three)  # after a reboot, the token is not needed
-    succeed(first, "member remove", "cp3")
+    succeed(first, "member remove -y", "cp3")
     until(lambda: "was removed from its cluster" in third.sextant("status").out)
     assert "was removed from its cluster" in refusal(third, "up", "--detach")
     succeed(third, "join", *join_words(second), "--no-node")
@@ -174,8 +174,8 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
     # the token is older than the members that are left
     replacement = ["192.0.2.2:6443", *early[1:], "--no-node", "--node-name", "cp1"]
     assert "sextant member remove cp1" in refusal(first, "join", *replacement)
-    removed = succeed(third, "member remove", "192.0.2.1")
-    assert_shown("run-several-control-planes.md", "sextant member remove cp1", removed)
+    removed = succeed(third, "member remove -y", "192.0.2.1")
+    assert_shown("run-several-control-planes.md", "sextant member remove -y cp1", removed)
     succeed(first, "join", *replacement)
     assert "3 of 3 voting members healthy" in succeed(first, "status")
 
@@ -236,7 +236,7 @@ def test_pods_outlive_the_conversion_and_every_server_reaches_them(machines: lis
         pod["metadata"]["uid"],
         pod["status"]["containerStatuses"],
     )
-    succeed(first, "member remove", "cp2")
+    succeed(first, "member remove -y", "cp2")
     until(lambda: supervisor_pid(Layout(second.data_dir)) is None)
     assert Kubectl(first, "default").path("nodes", "{.items[*].metadata.name}") == "cp1"
 

@@ -71,8 +71,8 @@ def test_one_command_takes_all_control_planes_back_to_a_snapshot(hosts):
     wait_until_whole(hosts)
     first.sextant("snapshot", "save", "earlier", "--state-only")
     first.succeed("kubectl", "create", "secret", "generic", "after")
-    first.sextant("node", "remove", "stolen")
-    first.sextant("snapshot", "restore", "earlier")
+    first.sextant("node", "remove", "-y", "stolen")
+    first.sextant("snapshot", "restore", "-y", "earlier")
     wait_until_whole(hosts)
     assert [secrets_at(host).out for host in hosts] == ["secret/before\n"] * 3
     assert "stolen" in first.succeed("kubectl", "-n", "kube-system", "describe", "cm", "sextant-removed-nodes.v1")
@@ -89,7 +89,7 @@ def test_a_write_through_another_control_plane_after_a_restore_is_refused_or_kep
 
     wait_until_whole(hosts)
     first.sextant("snapshot", "save", "fenced", "--state-only")
-    restored = first.run(*SEXTANT, "snapshot", "restore", "fenced", "--no-wait")
+    restored = first.run(*SEXTANT, "snapshot", "restore", "-y", "fenced", "--no-wait")
     assert (restored.code, "could not be" in restored.err) == (0, False), restored.err
     acknowledged = until(create, 240, what="a write is acknowledged")
     wait_until_whole(hosts)
@@ -106,13 +106,13 @@ def test_a_killed_restore_is_undone_and_a_machine_that_was_off_follows_the_next(
     first, second, third = hosts
     wait_until_whole(hosts)
     first.sextant("snapshot", "save", "interrupted", "--state-only")
-    assert first.run(sys.executable, "-c", KILLED_BEFORE_COMMIT, "snapshot", "restore", "interrupted").code == 9
+    assert first.run(sys.executable, "-c", KILLED_BEFORE_COMMIT, "snapshot", "restore", "-y", "interrupted").code == 9
     until(lambda: creates(second, "undone"), 240, what="the fence is lifted")
     assert "a restore was interrupted" in first.layout.supervisor_log.read_text()
 
     wait_until_whole(hosts)
     third.sextant("down")
-    restored = first.run(*SEXTANT, "snapshot", "restore", "interrupted")
+    restored = first.run(*SEXTANT, "snapshot", "restore", "-y", "interrupted")
     assert (restored.code, "cp3 could not be reached" in restored.err) == (0, True), restored.err
     third.sextant("up", "--detach")
     wait_until_whole(hosts)
@@ -125,7 +125,7 @@ def test_a_write_beyond_a_partition_is_set_aside_and_can_be_applied(hosts):
     wait_until_whole(hosts)
     first.sextant("snapshot", "save", "parted", "--state-only")
     first.drop_from([second.address, third.address])
-    restored = first.run(*SEXTANT, "snapshot", "restore", "parted", "--no-wait")
+    restored = first.run(*SEXTANT, "snapshot", "restore", "-y", "parted", "--no-wait")
     assert "cp2, cp3 could not be told" in restored.err, restored.err
     until(lambda: creates(second, "meanwhile"), 120)
     first.drop_from([])

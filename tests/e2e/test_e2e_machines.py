@@ -166,9 +166,9 @@ def test_a_worker_reports_its_backups_outlives_a_rebuild_and_is_removed(machines
     kubectl.ok("wait --for=condition=Ready pod/new --timeout=100s", timeout=120)
     until(lambda: not lost.exists(), 120, "the worker ends the pod that the backup lacks")
 
-    removed = first.sextant("node remove", "n2", timeout=200)
+    removed = first.sextant("node remove -y", "n2", timeout=200)
     assert removed.code == 0, removed.err
-    assert_shown("add-machines.md", "sextant node remove n2", removed.out + removed.err)
+    assert_shown("add-machines.md", "sextant node remove -y n2", removed.out + removed.err)
     until(lambda: "certificate revoked" in (Layout(second.data_dir).logs / "node.log").read_text(), 60)
     assert kubectl.path("nodes", "{.items[*].metadata.name}") == "n1"
 

@@ -157,7 +157,7 @@ def test_a_snapshot_of_workloads_is_restored_over_containers(new_site):
     site.compose("up -d")
     site.commit_rows()
 
-    site.machine.succeed("snapshot", "restore", "workloads")
+    site.machine.succeed("snapshot", "restore", "-y", "workloads")
     site.committed = saved
     site.commit_rows()
     site.compose("up -d")

@@ -441,12 +441,12 @@ spec:
     )
     web.ok("wait --for=condition=Ready pod/busy")
     bystander = web.path("pods -l app=hello", "{..containerID}")
-    for verb, word in (("save", "saved"), ("restore", "damaged")):
+    for verb, word in (("save", "saved"), ("restore -y", "damaged")):
         web.ok("exec busy -- sh -c", f"echo {word} >/v/own/word")
         done = web.cluster.sextant(f"snapshot {verb}", "good", timeout=150)
         assert done.code == 0, done.err
     assert until(lambda: web("exec busy -- cat /v/own/word").out, 120) == "saved\n"
     assert web.path("pods -l app=hello", "{..containerID}") == bystander != ""
-    assert web.cluster.sextant("snapshot delete", "good").code == 0
+    assert web.cluster.sextant("snapshot delete -y", "good").code == 0
     assert [path.name for path in (web.cluster.data_dir / "snapshots").iterdir()] == [".revision"]
     web.ok("delete pod busy")

@@ -152,7 +152,7 @@ def test_the_workloads_of_a_restored_snapshot_are_the_project(engine, compose, v
     compose("down")
     compose("up -d")
     until(lambda: len(starts(compose)) == 2)
-    restored = cluster.sextant(f"snapshot restore {compose.name}", timeout=240)
+    restored = cluster.sextant(f"snapshot restore -y {compose.name}", timeout=240)
     assert restored.code == 0, restored.err
     until(lambda: len(starts(compose)) == 3, 120)
     until(lambda: compose.states() == {"db": "running"})

@@ -129,7 +129,7 @@ def test_a_running_cluster_returns_to_its_snapshot(tmp_path: Path) -> None:
         apply(cluster, pod("intruder", "sleep 9999"))
         seen = int(get(cluster, PODS)["metadata"]["resourceVersion"])
 
-        snapshot(cluster, "restore", "good")
+        snapshot(cluster, "restore", "-y", "good")
 
         assert word(cluster) == "saved"
         assert min(int(one["metadata"]["resourceVersion"]) for one in get(cluster, PODS)["items"]) > seen
@@ -153,7 +153,7 @@ def test_frozen_pods_outlast_their_probes_and_the_command(tmp_path: Path) -> Non
 
         snapshot(cluster, "save", "good")
         cli(cluster, "exec", "writer", "--", "sh", "-c", "echo damaged >/data/word")
-        restore = ["snapshot", "restore", "good", "--data-dir", str(cluster.data_dir)]
+        restore = ["snapshot", "restore", "-y", "good", "--data-dir", str(cluster.data_dir)]
         assert cluster.run([sys.executable, "-c", KILLED_AT_THE_STORE, *restore], timeout=120).code == 9
         until(lambda: not (cluster.data_dir / ".restoring").exists(), 60, "the supervisor completes the restore")
         cluster.start()
@@ -167,7 +167,7 @@ def test_a_snapshot_of_two_nodes_moves_to_another_cluster(tmp_path: Path) -> Non
         before = populate(first, "one-2")
         snapshot(first, "save", "good")
         cli(first, "exec", "writer", "--", "rm", "/data/word")
-        snapshot(first, "restore", "good")
+        snapshot(first, "restore", "-y", "good")
         assert word(first) == "saved"
         assert containers(first, *before)["bystander"] == before["bystander"]
         snapshot(first, "export", "good", str(archive))
@@ -175,9 +175,9 @@ def test_a_snapshot_of_two_nodes_moves_to_another_cluster(tmp_path: Path) -> Non
     with started(tmp_path / "second", "--node-name", "other", "--cluster-cidr", "10.120.0.0/15") as second:
         snapshot(second, "save", "own")
         snapshot(second, "import", "theirs", str(archive))
-        snapshot(second, "restore", "theirs")
+        snapshot(second, "restore", "-y", "theirs")
         containers(second, *before)
         assert word(second) == "saved"
         assert cli(second, "get", "nodes", "-o", "name").split() == ["node/one", "node/one-2"]
-        snapshot(second, "restore", "own")
+        snapshot(second, "restore", "-y", "own")
         assert cli(second, "get", "nodes,pods", "-o", "name").split() == ["node/other"]

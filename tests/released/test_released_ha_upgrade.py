@@ -52,9 +52,9 @@ def test_machines_of_the_fourth_release_join_and_are_not_left_behind_by_a_restor
         cluster.worker.succeed(*old, *first.sextant("token", "create", "--print-join-command").split()[1:])
         assert "not compared with cp2" in first.sextant("member", "list")
         first.sextant("snapshot", "save", "mixed", "--state-only")
-        assert "cannot follow a restore" in first.run(*SEXTANT, "snapshot", "restore", "mixed").err
-        first.sextant("member", "remove", "cp2")
-        for words in (["snapshot", "restore", "mixed"], ["down"], ["certs", "rotate-ca"], ["up", "--detach"]):
+        assert "cannot follow a restore" in first.run(*SEXTANT, "snapshot", "restore", "-y", "mixed").err
+        first.sextant("member", "remove", "-y", "cp2")
+        for words in (["snapshot", "restore", "-y", "mixed"], ["down"], ["certs", "rotate-ca"], ["up", "--detach"]):
             first.sextant(*words)
         until(lambda: first.run("kubectl", "get", "--raw", "/api/v1/nodes/worker/proxy/healthz").code == 0, 120)
         until(lambda: cluster.worker.run(*old, "get", "node", "worker").code == 0, 120)

@@ -114,7 +114,7 @@ def test_the_doctors_fix_separates_the_running_workloads(guest: Guest) -> None:
     assert served_note(guest) == "saved"
     assert in_project(guest, eventually(CALL_FROM_STRANGER, attempts=3)).endswith("saved\n")
     guest.ok("echo 'user ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/user")
-    assert re.search("network policy +ok +enforced", in_project(guest, "echo y | sextant doctor --fix"))
+    assert re.search("network policy +ok +enforced", in_project(guest, "sextant doctor --fix --yes"))
     unload_bridge_netfilter(guest)
     guest.ok("systemctl restart systemd-modules-load")  # as at the next boot
     assert in_project(guest, f"{CALL_FROM_STRANGER} || echo $?").endswith("143\n")

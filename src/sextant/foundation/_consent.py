@@ -1,7 +1,9 @@
 """Ask the user before a command deletes data, grants privileges or installs packages. No answer means no."""
 
 import os
+import signal
 import sys
+import threading
 
 import click
 
@@ -35,15 +37,31 @@ def is_yes(answer: str) -> bool:
     return answer.strip().lower() in ("y", "yes")
 
 
-def require_consent(question: str, *, yes: bool, subject: str) -> None:
-    """End the command unless ``--yes`` was given or the user agrees at the terminal.
+def ask(question: str, *, subject: str) -> bool:
+    """Return whether the user agrees at the terminal. Without one, end the command.
 
     ``subject`` completes "whether ..." in the refusal that a script gets.
     """
-    if yes:
-        return
     if not can_ask():
         raise UnansweredError(subject)
     show_question(question)
-    if not is_yes(sys.stdin.readline()):
+    return is_yes(_read_answer())
+
+
+def require_consent(question: str, *, yes: bool, subject: str) -> None:
+    """End the command unless ``--yes`` was given or the user agrees when asked with ``ask``."""
+    if not yes and not ask(question, subject=subject):
         raise click.Abort
+
+
+def _read_answer() -> str:
+    """Read a line. Ctrl-C ends the wait also under an event loop, whose own handler would let it go on."""
+    if threading.current_thread() is not threading.main_thread():
+        return sys.stdin.readline()
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        return sys.stdin.readline()
+    except KeyboardInterrupt:
+        raise click.Abort from None
+    finally:
+        signal.signal(signal.SIGINT, handler)

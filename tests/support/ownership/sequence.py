@@ -314,7 +314,7 @@ class Sequence:
     def _restore_snapshot(self, index: int) -> None:
         saved = self.snapshots[index]
         with self._going_back_to(saved):
-            self.machine.succeed("snapshot", "restore", saved.name)
+            self.machine.succeed("snapshot", "restore", "-y", saved.name)
 
     def _restore_backup(self) -> None:
         saved = self.backups[-1]

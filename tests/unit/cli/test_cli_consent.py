@@ -1,6 +1,10 @@
-"""A command that deletes data asks at a terminal, and a script goes on as it did."""
+"""A command that deletes data asks at a terminal, and refuses without one."""
 
+import io
+import signal
+import subprocess
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -8,6 +12,8 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.foundation import exit_codes
+from tests.support.clusters import until
+from tests.support.terminals import answering, terminal_pair
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="most of these commands need Linux")
 
@@ -50,58 +56,60 @@ def command(request, layout, monkeypatch):
     return request.param.split()
 
 
-@pytest.fixture
-def terminal(monkeypatch, capsys):
-    """Make streams look like terminals, at which the user types ``answer``. Return the list of given answers."""
-    del capsys  # it replaces the streams first
-    for check in ("_is_main_program", "_is_job_of_shell"):  # test_cli_typed.py has a real shell
-        monkeypatch.setattr(f"sextant.cli._conventions.typed.{check}", lambda: True)
-
-    def attach(answer, streams=("stdin", "stderr")):
-        given = []
-        for name in streams:
-            monkeypatch.setattr(getattr(sys, name), "isatty", lambda: True, raising=False)
-        monkeypatch.setattr("click.termui.visible_prompt_func", lambda _: given.append(answer) or answer)
-        return given
-
-    return attach
-
-
 @pytest.mark.parametrize("answer", ["n", ""])
-def test_nothing_is_deleted_without_a_yes(cli, command, terminal, answer):
-    given = terminal(answer)
-    assert cli(*command).code == exit_codes.INTERRUPTED
-    assert given == [answer]
+def test_nothing_is_deleted_without_a_yes(cli, command, answer):
+    with answering(answer) as shown:
+        assert cli(*command).code == exit_codes.INTERRUPTED
+        assert shown().endswith("[y/N] ")
 
 
-@pytest.mark.parametrize(
-    ("flags", "streams", "questions"),
-    [([], ["stdin", "stderr"], 1), (["-y"], ["stdin", "stderr"], 0), ([], ["stdin"], 0), ([], ["stderr"], 0)],
-    ids=["answered", "told", "errors redirected", "input redirected"],
-)
-def test_it_goes_on_after_a_yes_or_without_a_terminal(cli, command, terminal, flags, streams, questions):
-    given = terminal("y", streams)
+@pytest.mark.parametrize("piped", ["n\n", "y\n", ""])
+def test_without_a_terminal_it_refuses_and_names_the_flag(cli, command, monkeypatch, piped):
+    monkeypatch.setattr(sys, "stdin", io.StringIO(piped))
+    refused = cli(*command)
+    assert (refused.code, "add --yes" in refused.err) == (exit_codes.USAGE, True)
+
+
+def test_it_goes_on_after_a_yes_or_the_flag(cli, command):
+    with answering("y"), pytest.raises(ReachedError):
+        cli(*command)
     with pytest.raises(ReachedError):
-        cli(*command, *flags)
-    assert len(given) == questions
+        cli(*command, "-y")
 
 
-def test_forget_needs_a_yes_also_without_a_terminal(cli, layout, terminal):
+def test_forget_needs_a_yes(cli, layout):
     assert cli("forget").code == exit_codes.USAGE
-    terminal("n")
-    assert cli("forget").code == exit_codes.INTERRUPTED
+    with answering("n"):
+        assert cli("forget").code == exit_codes.INTERRUPTED
     assert layout.cluster_file.exists()
     assert cli("forget", "-y").code == exit_codes.OK
     assert not layout.cluster_file.exists()
 
 
 @pytest.mark.usefixtures("layout")
-def test_a_guessed_subcommand_of_backup_is_no_archive_at_a_terminal(cli, terminal, monkeypatch, capsys):
+def test_a_guessed_subcommand_of_backup_is_no_archive(cli, monkeypatch):
     monkeypatch.setattr("sextant.cluster.supervision.backups.require_stopped", reach)
-    with pytest.raises(ReachedError):
-        cli("backup", "list")
-    assert "warning: backup has no subcommands" in capsys.readouterr().err
-    terminal("y")
     assert cli("backup", "list").code == exit_codes.USAGE
     with pytest.raises(ReachedError):
         cli("backup", "./list")
+
+
+ASKING_UNDER_A_LOOP = """
+import asyncio
+from sextant.foundation._consent import require_consent
+async def main():
+    require_consent("Go on?", yes=False, subject="")
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+def test_ctrl_c_ends_a_question_under_an_event_loop():
+    with (
+        terminal_pair() as (keyboard, terminal),
+        subprocess.Popen([sys.executable, "-c", ASKING_UNDER_A_LOOP], stdin=terminal, stderr=subprocess.PIPE) as child,
+    ):
+        assert keyboard.read(100) == b"Go on? [y/N] "
+        until(lambda: Path(f"/proc/{child.pid}/stat").read_text().split()[2] == "S")
+        child.send_signal(signal.SIGINT)
+        assert child.communicate(timeout=30)[1].endswith(b"Abort\n")

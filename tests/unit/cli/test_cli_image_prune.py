@@ -12,6 +12,6 @@ def test_prune_without_a_node_succeeds_or_deletes_nothing(cli, tmp_path, monkeyp
     layout = Layout(tmp_path).create()
     layout.build_cache.mkdir(exist_ok=True)
     monkeypatch.setattr("sextant.images.building.dockerfile_builders.clear_cache", clear := AsyncMock())
-    done = cli("image", "prune", *flags, "--data-dir", layout.root)
+    done = cli("image", "prune", "-y", *flags, "--data-dir", layout.root)
     assert (done.code, clear.called) == (code, code == 0)
     assert "no node runs" in done.err

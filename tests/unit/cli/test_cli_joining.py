@@ -48,7 +48,7 @@ def test_a_worker_that_joins_again_keeps_its_settings(cli, layout, monkeypatch, 
 
 def test_advice_to_forget_names_the_volumes(cli, layout, monkeypatch):
     monkeypatch.setattr("sextant.cluster.ha.removal.remove_control_plane", AsyncMock(return_value="cp2"))
-    assert "deletes the machine's volumes" in cli("member", "remove", "cp2", "--data-dir", layout.root).err
+    assert "deletes the machine's volumes" in cli("member", "remove", "-y", "cp2", "--data-dir", layout.root).err
     save_settings(layout, WORKER)
     (layout.store / "1.log").touch()
     with pytest.raises(SextantError, match="deletes the machine's volumes"):

@@ -1,5 +1,7 @@
 """The doctor's remedies, on a fake root with stand-ins for the system's programs, and its trials."""
 
+import contextlib
+import io
 import os
 import platform
 import sys
@@ -7,6 +9,7 @@ import sys
 import pytest
 
 from sextant.cli.commands.doctor import doctor
+from sextant.cli.main import main
 from sextant.cluster import _privileges
 from sextant.cluster._doctor import containers, fixes
 from sextant.cluster._doctor.findings import Finding
@@ -17,6 +20,7 @@ from sextant.foundation.errors import SextantError
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import why_no_node
 from tests.support.hosts import mock_program
+from tests.support.terminals import answering
 
 APPARMOR = "kernel/apparmor_restrict_unprivileged_userns"
 
@@ -54,17 +58,19 @@ def set_sysctl(root, name, value):
 
 @pytest.mark.parametrize(
     ("flags", "answer", "code"),
-    [("", "y\n", 3), ("--fix", "\n", 3), ("--fix", "", 1), ("--yes", "", 2), ("--fix", "y\n", 0), ("--fix -y", "", 0)],
+    [("", "y", 3), ("--fix", "", 3), ("--fix", None, 2), ("--yes", None, 2), ("--fix", "y", 0), ("--fix -y", None, 0)],
 )
-def test_a_remedy_is_applied_only_after_a_yes(root, lacks_module, flags, answer, code):
-    result = CliRunner().invoke(doctor, ["--data-dir", str(root), *flags.split()], input=answer)
-    assert result.exit_code == code
+def test_a_remedy_is_applied_only_after_a_yes(root, lacks_module, monkeypatch, capsys, flags, answer, code):
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))  # a pipe's text is no answer
+    with contextlib.nullcontext() if answer is None else answering(answer), pytest.raises(SystemExit) as ended:
+        main(["doctor", "--data-dir", str(root), *flags.split()])
+    assert ended.value.code == code
     if code:
         assert (calls(root), (root / "etc").exists()) == ([], False)
     else:
         assert calls(root) == ["modprobe br_netfilter"]
         assert (root / "etc/modules-load.d/sextant.conf").read_text().endswith("\nbr_netfilter\n")
-        assert "  modprobe br_netfilter\n" in result.output
+        assert "  modprobe br_netfilter\n" in capsys.readouterr().out
 
 
 def test_a_failed_remedy_is_an_error(root, lacks_module, monkeypatch):

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from sextant.cli._conventions.consent import require_consent, yes_option
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._conventions.no_cluster import require_data
-from sextant.cli._conventions.typed import is_typed
 from sextant.cli._data_dir import data_dir_option, was_named_by_link
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 if TYPE_CHECKING:
     from sextant.cluster.offsite.locations import S3Location
@@ -109,13 +109,12 @@ def backup(
 
 
 def _check_name(archive: str) -> None:
-    """Keep a guessed subcommand from leaving the cluster's keys in the current folder. A script is only warned."""
-    if archive not in _GUESSED_SUBCOMMANDS:
-        return
-    problem = f"backup has no subcommands, so '{archive}' names a new archive with the cluster's keys"
-    if is_typed():
-        raise click.UsageError(f"{problem}; write ./{archive} if you mean that file")
-    click.echo(f"warning: {problem}", err=True)
+    """Keep a guessed subcommand from leaving the cluster's keys in the current folder."""
+    if archive in _GUESSED_SUBCOMMANDS:
+        raise click.UsageError(
+            f"backup has no subcommands, so '{archive}' names a new archive with the cluster's keys; "
+            f"write ./{archive} if you mean that file"
+        )
 
 
 def _save(layout: Layout, target: Path) -> None:

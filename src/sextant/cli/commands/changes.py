@@ -4,10 +4,11 @@ from typing import Any
 
 import click
 
-from sextant.cli._conventions.consent import ask_at_terminal, yes_option
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._conventions.formats import output_option
 from sextant.cli.durations import AGE
 from sextant.cli.options import Connection, ResourceCommand, connection_options
+from sextant.foundation._consent import require_consent
 
 
 @click.command(cls=ResourceCommand)
@@ -47,5 +48,6 @@ def changes(words: tuple[str, ...], connection: Connection, yes: bool = False, *
     if yes and not request.purge:
         raise click.UsageError("--yes needs --purge")
     if request.purge:
-        ask_at_terminal(f"Erase the recorded values of {'/'.join(words) or 'all objects'}?", yes=yes)
+        question = f"Erase the recorded values of {'/'.join(words) or 'all objects'}?"
+        require_consent(question, yes=yes, subject="the recorded values may be erased")
     return session.run(connection, lambda opened: print_changes(opened, request))

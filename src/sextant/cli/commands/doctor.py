@@ -14,6 +14,7 @@ from sextant.cluster._doctor.fixes import Fix
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import ask
 
 
 @click.command()
@@ -106,4 +107,4 @@ def _offer(fix: Fix, *, is_approved: bool) -> bool:
         click.echo(f"  {command}")
     if fix.cost:
         click.echo(f"The cost: {fix.cost}.")
-    return is_approved or click.confirm("Apply it?")
+    return is_approved or ask("Apply it?", subject="this remedy may be applied")

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from sextant.cli._conventions.consent import ask_at_terminal, yes_or_force_option
+from sextant.cli._conventions.consent import yes_or_force_option
 from sextant.cli._conventions.formats import output_option, print_report
 from sextant.cli._conventions.groups import Group
 from sextant.cli._conventions.spellings import UnlistedOption
@@ -20,6 +20,7 @@ from sextant.cli.commands.supply.signing import attest, generate_key_pair, polic
 from sextant.cli.tables import format_table
 from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 _ARCHIVE = click.Path(path_type=Path, exists=True, dir_okay=False, allow_dash=True)
 
@@ -147,7 +148,8 @@ def prune(is_all: bool, data_dir: Path, yes: bool = False) -> int:
     layout = Layout(data_dir.absolute())
     if layout.build_cache.exists() or layout.cri_socket.exists():  # else there is nothing to ask about
         which = "images" if is_all else "untagged images"
-        ask_at_terminal(f"Delete the build cache and all {which} that no container uses?", yes=yes)
+        question = f"Delete the build cache and all {which} that no container uses?"
+        require_consent(question, yes=yes, subject=f"the build cache and the unused {which} may be deleted")
 
     async def work() -> None:
         if is_all:

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from sextant.cli._conventions.consent import ask_at_terminal, require_consent, yes_option
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._conventions.formats import output_option, print_report
 from sextant.cli._conventions.groups import Group
 from sextant.cli._data_dir import data_dir_option
@@ -17,6 +17,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings, supervisor_pid
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 
 @click.group(cls=Group)
@@ -72,7 +73,8 @@ def remove(name: str, data_dir: Path, yes: bool = False) -> int:
 
     layout = Layout(data_dir.absolute())
     if load_member(layout):  # else the removal is refused
-        ask_at_terminal(f"Remove the control plane {name}? It can return only by joining again.", yes=yes)
+        question = f"Remove the control plane {name}? It can return only by joining again."
+        require_consent(question, yes=yes, subject=f"the control plane {name} may be removed")
     removed = asyncio.run(remove_control_plane(layout, name, partial(click.echo, err=True)))
     click.echo(f'member "{removed}" removed')
     click.echo("if that machine still exists, run 'sextant down' and 'sextant forget' there", err=True)

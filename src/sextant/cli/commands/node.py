@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from sextant.cli._conventions.consent import ask_at_terminal, yes_option
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._conventions.groups import Group
 from sextant.cli._data_dir import data_dir_option
 from sextant.cluster.invocation import to_type
@@ -15,6 +15,7 @@ from sextant.cluster.nodes.members import FurtherNode, further_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.process_status import Phase, ProcessState, load_states
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 STOP_SECONDS = 60.0
 
@@ -105,7 +106,8 @@ def remove(name: str, data_dir: Path, yes: bool = False) -> int:
         raise click.BadParameter(f"{name!r} is not a node's name: see 'sextant get nodes'", param_hint="NAME")
     layout = Layout(data_dir.absolute())
     settings = _running(layout)
-    ask_at_terminal(f"Remove the node {name}? It can return only by joining again.", yes=yes)
+    question = f"Remove the node {name}? It can return only by joining again."
+    require_consent(question, yes=yes, subject=f"the node {name} may be removed")
     is_confirmed = asyncio.run(remove_worker(layout, settings, name, partial(click.echo, err=True)))
     click.echo(f'node "{name}" removed')
     click.echo("if that machine still exists, run 'sextant down' there: its pods run until then", err=True)

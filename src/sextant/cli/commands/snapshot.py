@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from sextant.cli._conventions.consent import ask_at_terminal, yes_option
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._conventions.formats import DOCUMENT_FORMATS, output_option, print_document
 from sextant.cli._conventions.groups import Group
 from sextant.cli._conventions.no_cluster import require_data
@@ -18,6 +18,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import require_consent
 
 
 @click.group(cls=Group, aliases={"create": "save"})
@@ -89,12 +90,13 @@ def restore(name: str, no_wait: bool, data_dir: Path, yes: bool = False) -> int:
 
     layout = Layout(data_dir.absolute())
     _require_snapshot(layout, name)
-    ask_at_terminal(f"Return to {name}, and lose the later changes to what it holds, such as volumes?", yes=yes)
+    question = f"Return to {name}, and lose the later changes to what it holds, such as volumes?"
+    require_consent(question, yes=yes, subject=f"the changes since the snapshot {name} may be lost")
     stop_leftovers(layout)
     was_running = supervisor_pid(layout) is not None
     _progress(f"restoring {name}")
     since = SystemClock().now()
-    if not done_as_root(layout, "snapshot", "restore", name, "--no-wait"):
+    if not done_as_root(layout, "snapshot", "restore", name, "--no-wait", "--yes"):
         restore_snapshot(layout, name, stop_containers)
         hint = "" if was_running else f"; start the cluster with '{to_type('up', layout=layout)}'"
         click.echo(f"restored: {name}{hint}", err=True)
@@ -177,8 +179,8 @@ def delete(name: str, data_dir: Path, yes: bool = False) -> int:
 
     layout = Layout(data_dir.absolute())
     _require_snapshot(layout, name)
-    ask_at_terminal(f"Delete the snapshot {name}?", yes=yes)
-    if not done_as_root(layout, "snapshot", "delete", name):
+    require_consent(f"Delete the snapshot {name}?", yes=yes, subject=f"the snapshot {name} may be deleted")
+    if not done_as_root(layout, "snapshot", "delete", name, "--yes"):
         delete_snapshot(layout, name)
         click.echo(f"deleted: {name}", err=True)
     return exit_codes.OK
