@@ -44,7 +44,7 @@ def test_a_moved_cluster_starts_only_with_its_data(tmp_path):
             kubectl.apply(DATABASE)
             until(lambda: "started" in kubectl("get --raw /telemetry/v1/logs --request-timeout=20s").out)
             until(lambda: "directory-created" in kubectl.ok("get pv -o yaml"))
-            until(Layout(cluster.data_dir).digests_in_use.exists)
+            until((cluster.data_dir / "registry/registry-format").exists)
             cluster.stop()
 
             cluster = Cluster(cluster.root.rename(tmp_path / "b"), prefix)

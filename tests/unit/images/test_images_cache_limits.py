@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -23,8 +24,31 @@ from tests.support.registries import Served, serving
 from tests.support.waits import becomes
 
 
+def leave_free(monkeypatch, gibibytes):
+    usage = SimpleNamespace(total=100 << 30, free=gibibytes << 30)
+    monkeypatch.setattr("shutil.disk_usage", lambda _path: usage)
+
+
+@pytest.mark.slow
+async def test_the_registry_keeps_former_manifests_until_the_disk_is_short(tmp_path, monkeypatch):
+    """Another cluster may have pinned one by its digest, which this registry cannot know."""
+    monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.01)
+    leave_free(monkeypatch, 11)
+    async with serving(tmp_path) as served:
+        pushed = [(await served.push("app:1", text)).digest for text in "abcd"]
+    server = registry.RegistryServer(registry.RegistryConfig(str(tmp_path / "registry"), port=0, keep_untagged=1))
+    async with running({"registry": server}):
+        storage = server._api._storage
+        unused = storage.content.put(b"of no image")
+        await becomes(lambda: not storage.content.has(unused))
+        assert storage.repository("app")._manifests() == set(pushed)
+        leave_free(monkeypatch, 9)
+        await becomes(lambda: storage.repository("app")._manifests() == set(pushed[2:]))
+
+
 @pytest.mark.slow
 async def test_the_registry_keeps_an_image_for_as_long_as_a_workload_names_it(tmp_path, monkeypatch):
+    leave_free(monkeypatch, 1)
     monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.01)
     monkeypatch.setattr(registry, "_ANSWER_POLL_SECONDS", 0.05)
     file = tmp_path / "in-use"
@@ -49,6 +73,7 @@ async def test_the_registry_keeps_an_image_for_as_long_as_a_workload_names_it(tm
 
 @pytest.mark.slow
 async def test_without_an_answer_as_on_a_full_disk_only_unused_blobs_go(tmp_path, monkeypatch):
+    leave_free(monkeypatch, 1)
     monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.05)
     monkeypatch.setattr(registry, "_ANSWER_SECONDS", 0.05)
     config = registry.RegistryConfig(str(tmp_path / "registry"), port=0, keep_untagged=1)

@@ -118,7 +118,7 @@ scrape_configs:
 """
 
 RETENTION = {
-    "registry.yaml": "# Previous manifests that each tag keeps; 0 keeps all.\nkeep_untagged: 10\n",
+    "registry.yaml": "# Previous manifests that a tag keeps on a nearly full disk; 0 keeps all.\nkeep_untagged: 10\n",
     "pipelines.yaml": "# Finished runs of each kind that a namespace keeps; 0 keeps all.\nkeep_runs: 100\n",
 }
 

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import re
+import shutil
 import sys
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
@@ -47,6 +48,9 @@ _READS = ("GET", "HEAD")
 COLLECT_SECONDS = 3600.0
 _ANSWER_SECONDS = 600.0
 _ANSWER_POLL_SECONDS = 1.0
+_KEEP_ALL = sys.maxsize
+_SHORT_FRACTION, _SHORT_BYTES = 0.2, 10 << 30
+"""A disk is short if less than both is free. By default a node evicts pods only later, at 15% and 5 GiB."""
 
 
 class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -71,7 +75,10 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     serve_node_images: Annotated[bool, Meta(description="Serve that node's images too, below node/.")] = False
     keep_untagged: Annotated[
         int,
-        Meta(description="How many former manifests of each tag are kept; 0, the default, collects nothing.", ge=0),
+        Meta(
+            description="How many former manifests each tag keeps on a nearly full disk; 0, the default, keeps all.",
+            ge=0,
+        ),
     ] = 0
     go_upstream: Annotated[str, Meta(description="Cache this GOPROXY at /go, such as https://proxy.golang.org.")] = ""
     go_sumdb: Annotated[
@@ -177,17 +184,25 @@ class RegistryServer:
             complaint="garbage collection failed",
         ):
             with attempt:
-                keep = self._config.keep_untagged
-                try:
-                    async with timeout(host.clock, _ANSWER_SECONDS):
-                        in_use = await self._ask_for_digests(host)
-                except OSError as error:  # no list can be written on a full disk, where unused blobs must still go
-                    host.logger.warning(
-                        "no image expires, since those in use are unknown: %s", str(error) or "no answer"
-                    )
-                    keep = sys.maxsize
-                    in_use = set()
+                keep, in_use = await self._retention(host)
                 await asyncio.to_thread(self._api.collect_garbage, keep, in_use)
+
+    async def _retention(self, host: Host) -> tuple[int, set[str]]:
+        """Return how many former manifests of each tag stay, and the digests that stay in any case.
+
+        All stay while there is room, since a client that this registry cannot ask may have pinned one.
+        """
+        if not await asyncio.to_thread(_is_disk_short, self._config.directory):
+            return _KEEP_ALL, set()
+        try:
+            async with timeout(host.clock, _ANSWER_SECONDS):
+                in_use = await self._ask_for_digests(host)
+        except OSError as error:  # no list can be written on a full disk, where unused blobs must still go
+            host.logger.warning("no image expires, since those in use are unknown: %s", str(error) or "no answer")
+            return _KEEP_ALL, set()
+        keep = self._config.keep_untagged
+        host.logger.warning("the disk is nearly full: each tag keeps only its last %d former manifests", keep)
+        return keep, in_use
 
     async def _ask_for_digests(self, host: Host) -> set[str]:
         if not self._config.digests_in_use:
@@ -243,6 +258,11 @@ class RegistryServer:
         is_upload = unquote(request.path).rpartition("/")[0].endswith("/blobs/uploads")
         if request.method == "DELETE" and not (self._config.allow_delete or is_upload):
             raise ProtocolError(405, "UNSUPPORTED", "deleting is off: start the registry with --allow-delete")
+
+
+def _is_disk_short(directory: str) -> bool:
+    usage = shutil.disk_usage(directory)
+    return usage.free < min(usage.total * _SHORT_FRACTION, _SHORT_BYTES)
 
 
 def _why_pushes_are_unlimited(config: RegistryConfig) -> list[str]:
