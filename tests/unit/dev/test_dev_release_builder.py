@@ -1,6 +1,7 @@
 """Which images of a release are built, and which at the same time."""
 
 import asyncio
+import contextlib
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -17,8 +18,11 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant.api._project_updates import updates_in
 from sextant.cluster.layout import Layout
 from sextant.foundation.clock import SystemClock
+from sextant.images.building.builder import build_image
 from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile_builders import clear_cache
 from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.building.recipe import Copy, Recipe
 from sextant.images.building.steps import BuildError
 from sextant.images.remote.access import Access
 
@@ -155,3 +159,47 @@ async def test_a_failed_build_is_recorded(tmp_path, monkeypatch):
         await build(tmp_path, monkeypatch, AsyncMock(side_effect=BuildError("no luck")), sources, updates)
     builds = updates_in(client.patch.await_args.args[2]["data"], "build")
     assert {name: one.error for name, one in builds.items()} == {"web": "no luck", "worker": "no luck"}
+
+
+async def test_a_waiting_prune_cannot_take_the_cache_between_a_build_and_its_delivery(tmp_path, monkeypatch):
+    held, holders_left = [], []
+    lock = BuildCache.locked
+
+    @contextlib.asynccontextmanager
+    async def counted(cache, *, is_shared):
+        async with lock(cache, is_shared=is_shared):
+            held.append(cache)
+            yield
+            held.pop()
+            holders_left.append(len(held))
+
+    async def build_artifact(source, *_):
+        return Artifact(source, "image", {}, {}, lambda _: None)
+
+    monkeypatch.setattr(BuildCache, "locked", counted)
+    _, _, delivered = await build(tmp_path, monkeypatch, build_artifact, [Source("web", tmp_path, BuildKind.RECIPE)])
+    assert delivered == [("web", "image")]
+    assert holders_left[-2:] == [1, 0], "the build's lock ends while that of the delivery is held"
+
+
+async def test_a_prepared_image_that_was_pruned_is_built_again(tmp_path, monkeypatch):
+    cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print)
+    (folder := tmp_path / "web").mkdir()
+    (folder / "note").touch()
+    source, delivered = Source("web", folder, BuildKind.RECIPE), []
+
+    async def build_artifact(source, *_):
+        image = await build_image(Recipe(files=(Copy("note", "/note"),)), folder, cache.content, cache.access)
+        return Artifact(source, image, {}, building.input_snapshot(source), lambda _: None)
+
+    async def deliver(image, *_):
+        delivered.append(image.parts())
+
+    monkeypatch.setattr(release_builder, "build_artifact", build_artifact)
+    target = SimpleNamespace(layout=Layout(tmp_path), image_name=lambda name, _: name, deliver=deliver)
+    builder = release_builder.ReleaseBuilder(DevOptions(folder, "web", may_sync=False), target, cache)
+    await builder.prepare(source)
+    async with cache.locked():
+        await clear_cache(cache)
+    await builder.build(Release(Project([source], None, []), {}, {}), None, ())
+    assert len(delivered) == 1

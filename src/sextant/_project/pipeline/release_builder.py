@@ -140,9 +140,12 @@ class ReleaseBuilder:
         return ignored_snapshot(artifact.source.directory) if self._adds_ignored_data and artifact.sources_path else {}
 
     def _is_current(self, artifact: Artifact) -> bool:
-        return artifact.snapshot == input_snapshot(artifact.source) and artifact.ignored_data == self.ignored_data(
-            artifact
-        )
+        """Whether a prepared image is still in the cache, and its files are unchanged."""
+        image = artifact.image
+        if not image.content.has(image.top.digest):
+            return False
+        has_same_inputs = artifact.snapshot == input_snapshot(artifact.source)
+        return has_same_inputs and artifact.ignored_data == self.ignored_data(artifact)
 
     def _with_ignored_data(self, artifact: Artifact) -> Artifact:
         if not (files := self.ignored_data(artifact)):
@@ -158,17 +161,18 @@ class ReleaseBuilder:
         return self._updates.building(sources) if self._updates else contextlib.nullcontext()
 
     async def _build(self, sources: list[Source], *, is_alone: bool) -> list[Artifact]:
-        """Build the one image of ``sources``, and deliver it under the name of each."""
-        built = self._prepared.pop(sources[0].name, None)
-        if not built or built.source != sources[0] or not await asyncio.to_thread(self._is_current, built):
-            async with self._recorded(sources):
-                built = await self._build_image(sources, is_alone=is_alone)
+        """Build the one image of ``sources``, and deliver it under the name of each.
+
+        The cache stays locked in between, or a prune would delete the image.
+        """
         with explain_full_disk(self.target.layout):
-            async with (
-                self._delivery,
-                self._cache.locked(is_shared=True),
-            ):  # in turns, so that shared layers are sent once
-                await self._deliver(built.image, sources)
+            async with self._cache.locked(is_shared=True):
+                built = self._prepared.pop(sources[0].name, None)
+                if not built or built.source != sources[0] or not await asyncio.to_thread(self._is_current, built):
+                    async with self._recorded(sources):
+                        built = await self._build_image(sources, is_alone=is_alone)
+                async with self._delivery:  # in turns, so that shared layers are sent once
+                    await self._deliver(built.image, sources)
         return [replace(built, source=source) for source in sources]
 
     async def _deliver(self, image: LocalImage, sources: list[Source]) -> None:
