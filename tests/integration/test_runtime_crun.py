@@ -1,5 +1,6 @@
 """crun as the default OCI runtime: when it is chosen, that it confines as runc does, and that pods keep theirs."""
 
+import asyncio
 import os
 import re
 import shutil
@@ -13,9 +14,11 @@ import pytest
 from sextant.cluster._doctor.oci_runtime import check_oci_runtime
 from sextant.cluster.layout import Layout
 from sextant.cri._ulimits import ULIMITS
+from sextant.foundation._platform.loop import new_event_loop
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
+from sextant.runtime import probe
 from sextant.runtime._crun.devices import attach_filter
 from sextant.runtime.server import RuntimeServer
 from sextant.runtime.system.mounts import unmount
@@ -141,6 +144,40 @@ async def test_crun_confines_a_container_and_its_execs_as_runc_does(tmp_path, co
     assert any(line.endswith(f": {96 << 20}") for line in crun["updated limits"])
     for part, lines in runc.items():
         assert sorted(crun[part] - lines) == sorted(lines - crun[part]) == [], part
+
+
+@needs_crun
+@pytest.mark.parametrize("handler", ["runc", "crun"])
+def test_limits_change_on_the_event_loop_of_a_node(tmp_path, handler):
+    """There, a child's standard input is a socket, which cannot be opened as ``/dev/stdin``."""
+
+    async def updated_limits():
+        async with runtime(tmp_path) as cri:
+            sandbox = await sandbox_of(cri, "pod", handler)
+            container = await cri.run(sandbox, "main", ["sleep", "100"], linux={"resources": RESOURCES})
+            await cri.call("UpdateContainerResources", containerId=container, linux={"memoryLimitInBytes": 96 << 20})
+            return limits_of(cri, "pod", container)
+
+    limits = asyncio.run(updated_limits(), loop_factory=new_event_loop)
+    assert any(line.endswith(f": {96 << 20}") for line in limits)
+
+
+@needs_crun
+async def test_crun_is_not_used_if_a_hardened_container_cannot_signal_its_child(tmp_path, monkeypatch):
+    """A seccomp rule stands in for an AppArmor profile that crun has stacked."""
+    build_spec = probe.build_spec
+
+    def without_signals(given):
+        spec = build_spec(given)
+        if spec["process"]["noNewPrivileges"]:
+            refusal = {"names": ["kill"], "action": "SCMP_ACT_ERRNO"}
+            spec["linux"]["seccomp"] = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [refusal]}
+        return spec
+
+    monkeypatch.setattr(probe, "build_spec", without_signals)
+    used, findings = await chosen(tmp_path)
+    assert used == "runc"
+    assert "kill" in findings["crun_problem"]
 
 
 @needs_crun

@@ -34,6 +34,7 @@ from sextant.runtime.unpack.inroot import has_openat2
 
 logger = logging.getLogger("sextant.runtime.probe")
 _NO_OVERLAY = "no overlayfs: images are copied for each container"
+_SIGNAL_A_CHILD = ("/bin/sh", "-c", "/bin/sleep 9 & kill $!")
 _HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
 
 
@@ -133,13 +134,16 @@ def _limits(cgroups: CgroupTree) -> HostFeatures:
 
 
 async def try_crun(binary: str, root: Path, cgroups: CgroupTree, clamps: HostLimits | None = None) -> str:
-    """Run the test container with crun, under runc's ``clamps``. Return why that failed, or "" if it ran."""
+    """Run the test container with crun, under runc's ``clamps``. Return why that failed, or "" if it ran.
+
+    The container signals a child under ``noNewPrivileges``, which AppArmor may refuse with crun but not with runc.
+    """
     crun = Runc(binary, root / "probe-crun")
     problem = ""
     for _ in range(2):
         try:
             await _clear(crun, root, cgroups)
-            problem = await _smoke(crun, root, clamps or _limits(cgroups).clamps)
+            problem = await _smoke(crun, root, clamps or _limits(cgroups).clamps, is_hardened=True)
         except (CRIError, ProgramError, OSError) as error:
             problem = str(error)
         if not problem:
@@ -214,11 +218,15 @@ async def _try_containers(runc: Runc, root: Path, findings: HostFeatures) -> Non
     findings.tier, findings.problem = "none", f"a test container did not run: {error}"
 
 
-async def _smoke(runc: Runc, root: Path, clamps: HostLimits) -> str:
-    """Run a test container with the host's /bin/true; return the failure message, or "" on success."""
+async def _smoke(runc: Runc, root: Path, clamps: HostLimits, *, is_hardened: bool = False) -> str:
+    """Run a test container with the host's programs; return the failure message, or "" on success."""
     bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
     try:
-        spec = build_spec(_smoke_input(bundle, clamps))
+        given = _smoke_input(bundle, clamps)
+        if is_hardened:
+            given.config["command"] = list(_SIGNAL_A_CHILD)
+            given.config["linux"]["securityContext"]["noNewPrivs"] = True
+        spec = build_spec(given)
         spec["process"]["oomScoreAdj"] = max(-998, clamps.oom_score_adj_minimum)
         (bundle / "config.json").write_bytes(orjson.dumps(spec))
         outcome = await run_program(*runc.run_argv(bundle.name, bundle))

@@ -7,6 +7,7 @@ import pytest
 from sextant.runtime import probe
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.plugins.builtin import _chosen_snapshotter
+from sextant.runtime.spec import apparmor
 from sextant.runtime.spec.oci_spec import HostLimits, build_spec
 
 
@@ -62,3 +63,10 @@ def test_the_native_snapshotter_stays_while_it_has_writable_snapshots(tmp_path):
     assert _chosen_snapshotter(context) == "native"
     snapshotter.remove("work")
     assert _chosen_snapshotter(context) == "overlayfs"
+
+
+@pytest.mark.parametrize("rule", ["signal (send)", "ptrace (read,trace)"])
+@pytest.mark.parametrize("stacked", ["", "//&unconfined", "//&crun", "//&runc"])
+def test_processes_reach_each_other_under_a_profile_that_the_oci_runtime_has_stacked(rule, stacked):
+    assert f"{rule} peer=sextant-default{stacked},\n" in apparmor.DEFAULT_PROFILE
+    assert f"{rule} peer=sextant-builder{stacked},\n" in apparmor.BUILDER_PROFILE

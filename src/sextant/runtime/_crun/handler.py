@@ -24,8 +24,6 @@ _AVOID_NULL: Final = 'if [ /proc/self/fd/0 -ef /dev/null ]; then : | "$@"; exit;
 class Crun(Runc):
     """Runs containers with crun. They can still be stopped and removed after crun has been uninstalled."""
 
-    _standard_input = "/dev/stdin"
-
     def __init__(self, binary: str, root: Path, cgroups: CgroupTree) -> None:
         super().__init__(binary, root)
         self._cgroups = cgroups

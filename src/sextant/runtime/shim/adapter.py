@@ -53,7 +53,7 @@ def _act(task: Task, given: argparse.Namespace) -> None:
         case "start":
             task.call("Start")
         case "update":
-            task.call("Update", resources=_any("LinuxResources", sys.stdin.buffer.read()))
+            task.call("Update", resources=_any("LinuxResources", Path(given.resources).read_bytes()))
         case "state":
             sys.stdout.buffer.write(orjson.dumps({"status": task.call("State")["status"].lower()}))
         case "delete":

@@ -21,9 +21,13 @@ profile {DEFAULT_NAME} flags=(attach_disconnected,mediate_deleted) {{
   signal (receive),
   signal (send) peer={DEFAULT_NAME},
   signal (send) peer={DEFAULT_NAME}//&unconfined,
+  signal (send) peer={DEFAULT_NAME}//&crun,
+  signal (send) peer={DEFAULT_NAME}//&runc,
   ptrace (readby,tracedby),
   ptrace (read,trace) peer={DEFAULT_NAME},
   ptrace (read,trace) peer={DEFAULT_NAME}//&unconfined,
+  ptrace (read,trace) peer={DEFAULT_NAME}//&crun,
+  ptrace (read,trace) peer={DEFAULT_NAME}//&runc,
   deny /proc/* w,
   deny /proc/{{[^0-9s/],s[^y/]}}*/** w,
   deny /proc/{{kcore,kmem,mem,sysrq-trigger}} rwklx,
@@ -34,6 +38,7 @@ profile {DEFAULT_NAME} flags=(attach_disconnected,mediate_deleted) {{
   deny /sys/{{firmware,kernel/security,devices/virtual/powercap}}/** rwklx,
 }}
 """
+"""Under ``noNewPrivileges``, a container's profile is stacked on the OCI runtime's own, as in ``NAME//&crun``."""
 BUILDER_NAME = "sextant-builder"
 BUILDER_PROFILE = DEFAULT_PROFILE.replace(DEFAULT_NAME, BUILDER_NAME).replace(
     "deny mount,", "mount,\n  pivot_root,\n  userns,"

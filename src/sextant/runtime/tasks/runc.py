@@ -3,6 +3,7 @@
 import contextlib
 import copy
 import logging
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +30,6 @@ class Runc:
     """The image platforms that this runtime handler can run in addition to the host's."""
     is_native = True
     """Whether containers are host processes, with real host pids and namespaces that can be joined."""
-    _standard_input = "-"
 
     def __init__(self, binary: str, root: Path) -> None:
         self.binary = binary
@@ -108,8 +108,10 @@ class Runc:
             remove_tree(self._root / container)
 
     async def update(self, container: str, resources: dict[str, Any]) -> None:
-        argv = self._argv(None, "update", "--resources", self._standard_input, container)
-        outcome = await run_program(*argv, stdin=orjson.dumps(resources))
+        """Change a container's limits. They go through a file, as crun cannot read them from standard input."""
+        with tempfile.NamedTemporaryFile(dir=self._root, prefix=".resources-", buffering=0) as file:
+            file.write(orjson.dumps(resources))
+            outcome = await run_program(*self._argv(None, "update", "--resources", file.name, container))
         if outcome.code:
             raise InvalidArgumentError(f"runc update: {outcome.err.decode(errors='replace').strip()}")
 
