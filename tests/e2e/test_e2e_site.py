@@ -47,7 +47,7 @@ kind: PersistentVolumeClaim
 metadata: {{name: sales}}
 spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}
 """
-EXTRA = "{apiVersion: v1, kind: ConfigMap, metadata: {name: extra}}"
+EXTRA = "{apiVersion: v1, kind: ConfigMap, metadata: {name: extra, annotations: {sextant.dev/prune: 'true'}}}"
 
 
 def sextant(cluster, *words, **options):

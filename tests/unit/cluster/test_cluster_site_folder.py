@@ -21,12 +21,18 @@ from tests.support.waits import until
 pytestmark = pytest.mark.slow
 
 WIDGETS = ResourceType("site.example", "v1", "widgets", "Widget")
-WIDGET = "{apiVersion: site.example/v1, kind: Widget, metadata: {name: w, namespace: shop}, spec: {size: 1}}"
-NAMESPACE = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"
+PRUNED = {"annotations": {"sextant.dev/prune": "true"}}
+WIDGET = """
+apiVersion: site.example/v1
+kind: Widget
+metadata: {name: w, namespace: shop, annotations: {sextant.dev/prune: "true"}}
+spec: {size: 1}
+"""
+NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", **PRUNED}})
 DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: widgets.site.example}
+metadata: {name: widgets.site.example, annotations: {sextant.dev/prune: "true"}}
 spec:
   group: site.example
   scope: Namespaced
@@ -68,7 +74,9 @@ def site(client, tmp_path):
 
 def maps(**values):
     return "\n---\n".join(
-        json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}})
+        json.dumps(
+            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, **PRUNED}, "data": {"v": value}}
+        )
         for name, value in values.items()
     )
 
@@ -91,11 +99,20 @@ async def test_objects_are_applied_repaired_and_pruned_also_across_a_restart(cli
     assert await stored(client) == {"a": "2", "own": "0"}
 
 
+async def test_removing_a_file_deletes_no_object_that_has_not_asked_for_it(client, site):
+    secret = "{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: only-copy}}"
+    await site.sync({"a.yaml": secret})
+    assert "secret/db in default has left manifests/a.yaml but is not deleted" in await site.sync({"a.yaml": None})
+    await client.patch(r.SECRETS, "db", {"metadata": {"labels": {LABEL: None}}}, "default")
+    assert await site.sync() == ""
+    assert await find(client, r.SECRETS, "db", "default")
+
+
 async def test_a_job_that_deletes_itself_runs_once_for_each_version(client, site):
     async def runs(image):
         pod = {"restartPolicy": "Never", "containers": [{"name": "c", "image": image}]}
         spec = {"ttlSecondsAfterFinished": 0, "template": {"spec": pod}}
-        job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": spec}
+        job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j", **PRUNED}, "spec": spec}
         site.restart()
         assert await site.sync({"a.yaml": maps(a="1"), "job.yaml": image and json.dumps(job)}) == ""
         if found := await find(client, r.JOBS, "j", "default"):

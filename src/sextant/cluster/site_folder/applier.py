@@ -1,7 +1,7 @@
 """Applies, repairs and prunes the objects of ``manifests/``.
 
-Promises: an object is in the inventory before it is applied, so a crash orphans none. Nothing is pruned while a file
-is broken or an object is refused, since what seems removed may only have moved there.
+Promises: an object is in the inventory before it is applied, so a crash orphans none. Only an object that asks for it
+is pruned, and none while a file is broken or an object is refused, since what seems removed may only have moved there.
 """
 
 import asyncio
@@ -26,6 +26,8 @@ from sextant.foundation.errors import SextantError
 FIELD_MANAGER: Final = "sextant-manifests"
 LABEL: Final = "sextant.dev/from-manifests"
 """Marks the applied objects. One that lacks it is never pruned."""
+PRUNE_ANNOTATION: Final = "sextant.dev/prune"
+"""With the value ``true``, an object is deleted when it leaves the folder."""
 
 logger = logging.getLogger("sextant.site")
 
@@ -180,7 +182,7 @@ class ManifestApplier:
         return [f"{key} has left {self._own[key].file} but is not deleted: {reason}" for key, reason in reasons.items()]
 
     async def _delete(self, key: ObjectId) -> str:
-        """Delete an object if it still has the label. Return why it stays in the inventory, or ""."""
+        """Delete a labelled object that asks for it. Return why it stays in the inventory, or ""."""
         await self._jobs.discard(key)
         mapper = await self._discovery.mapper()
         served = (each.type for each in mapper.preferred() if (each.type.group, each.type.kind) == key[:2])
@@ -190,6 +192,8 @@ class ManifestApplier:
         live = await find(self._client, resource, key.name, key.namespace)
         if live is None or LABEL not in meta.labels(live):
             return ""
+        if meta.annotations(live).get(PRUNE_ANNOTATION) != "true":
+            return f'it lacks the annotation {PRUNE_ANNOTATION}: "true": delete it, or remove its label {LABEL}'
         if reason := await Pruner(self._client, self._discovery).prune(resource, live["metadata"]):
             return f"{reason}: delete it yourself, with that data, or remove its label {LABEL}"
         logger.info("pruned %s", key)
