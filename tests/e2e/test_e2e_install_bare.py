@@ -53,7 +53,7 @@ FIRST_REQUEST = """
 set -e; cd; export PATH=/opt/venv/bin:$PATH
 trap 'sextant down' EXIT
 ask() { for _ in $(seq 120); do curl -s --noproxy '*' "$1" | grep "$2" && return; sleep 0.5; done; }
-sextant init shop && sextant dev --once shop >printed
+sextant init shop && sextant dev --once --yes shop >printed
 curl -sS --noproxy '*' "$(tail -n 1 printed)"
 echo traces "$(ask 'http://127.0.0.1:16686/api/v1/traces?service=shop' trace_id)"
 echo metric "$(ask 'http://127.0.0.1:9090/api/v1/query?query=visits_total' __name__)"

@@ -15,7 +15,12 @@ class UnansweredError(click.UsageError):
     """A command needs consent, and has no terminal to ask at."""
 
     def __init__(self, subject: str) -> None:
-        super().__init__(f"there is no terminal to ask whether {subject}: add --yes to agree")
+        self._subject = subject
+        super().__init__(self.refusal("add --yes to agree"))
+
+    def refusal(self, remedy: str) -> str:
+        """Return the message with another remedy, for a command that takes the consent elsewhere."""
+        return f"there is no terminal to ask whether {self._subject}: {remedy}"
 
 
 def can_ask() -> bool:

@@ -61,4 +61,4 @@ async def test_a_program_runs_on_this_machine_until_its_port_is_known(tmp_path, 
 def test_a_worker_says_where_dev_can_run(tmp_path, monkeypatch):
     monkeypatch.setattr("subprocess.Popen", Mock(side_effect=AssertionError("the node was started")))
     with pytest.raises(DevError, match=r"a worker of the cluster at https://192\.0\.2\.1:6443.* on a control plane"):
-        start_cluster(layout_with(tmp_path, joined="https://192.0.2.1:6443"), may_install=False)
+        start_cluster(layout_with(tmp_path, joined="https://192.0.2.1:6443"))

@@ -184,7 +184,7 @@ class Session(Context):
     async def _start_cluster(self, *, needs_project: bool) -> None:
         from sextant._project.builds.options import DevOptions
         from sextant._project.builds.release import read_project
-        from sextant._project.deploying.target import start_cluster
+        from sextant._project.deploying.target import install_node_programs, start_cluster
         from sextant._project.trust.approval import Trust
 
         if needs_project and not self.definition:  # a folder with nothing to run starts no cluster
@@ -195,7 +195,9 @@ class Session(Context):
                 await read_project(options, "default")
             except DevError as error:
                 raise RefusalError(f"{NO_FILE}\n{error}") from error
-        await asyncio.to_thread(start_cluster, self.layout, may_install=not self.settings.no_install)
+        if not self.settings.no_install:
+            install_node_programs(self.layout, yes=self.settings.approves_all)
+        await asyncio.to_thread(start_cluster, self.layout)
 
     async def _wait_for_statuses(self) -> None:
         """Wait until the API no longer says that containers run which ended with the cluster."""

@@ -11,6 +11,7 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.link.starting import start_engine
 from sextant._docker.access import client_environment, find_builder
 from sextant.cluster.layout import Layout
+from sextant.foundation._consent import UnansweredError
 from sextant.foundation._platform.processes import replace_process
 from sextant.foundation.programs import find_program
 
@@ -44,7 +45,10 @@ def run_client(program: str, arguments: Sequence[str], layout: Layout) -> NoRetu
     """Replace this process with the client."""
     is_classic = False
     if arguments[0] in _ENGINE_VERBS and "--help" not in arguments[:2]:
-        start_engine(layout, may_install=True)
+        try:
+            start_engine(layout, may_install=True)
+        except UnansweredError as error:  # Docker's commands have no such flag
+            raise RefusalError(error.refusal("run 'sextant docker-host --yes' first")) from error
         is_classic = _needs_classic_builder(arguments, layout)
     environment = client_environment(layout.docker_socket, os.environ, is_classic=is_classic)
     replace_process([program, *arguments], environment | {_HANDED_OVER: _digest(arguments)})

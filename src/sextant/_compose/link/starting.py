@@ -12,7 +12,7 @@ from sextant.cluster.settings import load_settings
 _SOCKET_PATH_BYTES = 107
 
 
-def start_engine(layout: Layout, *, may_install: bool) -> None:
+def start_engine(layout: Layout, *, may_install: bool, yes: bool = False) -> None:
     """Start the cluster unless its engine answers, and raise if it has none."""
     socket = layout.docker_socket
     if (excess := len(bytes(socket)) - _SOCKET_PATH_BYTES) > 0:
@@ -25,9 +25,11 @@ def start_engine(layout: Layout, *, may_install: bool) -> None:
             "this machine has joined a cluster, and has no Docker engine: "
             "use the cluster's first machine, or 'sextant test --docker -- COMMAND'"
         )
-    from sextant._project.deploying.target import start_cluster
+    from sextant._project.deploying.target import install_node_programs, start_cluster
 
-    start_cluster(layout, may_install=may_install)
+    if may_install:
+        install_node_programs(layout, yes=yes)
+    start_cluster(layout)
     try:
         asyncio.run(wait_for_engine(socket))
     except NoEngineError as error:

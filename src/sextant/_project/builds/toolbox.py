@@ -29,14 +29,14 @@ _REPOSITORY = "sextant.local/toolbox"
 _PACKAGE = preflight.EXAMPLE_PROGRAMS["busybox"]
 
 
-async def find_busybox(cache: BuildCache, *, may_install: bool) -> Path | None:
+async def find_busybox(cache: BuildCache, *, may_install: bool, yes: bool = False) -> Path | None:
     """Return a static BusyBox: the machine's own or, with ``may_install``, Debian's. None if there is neither.
 
-    Debian's is unpacked into the ``cache`` if it cannot be installed: without root, or beside a dynamically linked one.
-    The caller must have locked the cache.
+    Debian's is installed on the machine only with ``yes``, as root, and not beside a dynamically linked one.
+    Otherwise it is unpacked into the ``cache``. The caller must have locked the cache.
     """
     unpacked = cache.root / "toolbox" / "busybox"
-    if may_install and not _first_static(unpacked):
+    if may_install and yes and not _first_static(unpacked):
         await asyncio.to_thread(preflight.install_programs, preflight.EXAMPLE_PROGRAMS, "for tools in containers")
     if may_install and not _first_static(unpacked) and shutil.which("apt-get"):
         cache.progress(f"downloading {_PACKAGE} with apt-get, for tools in containers")

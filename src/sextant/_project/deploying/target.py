@@ -41,20 +41,21 @@ def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -
     return name, config
 
 
-def start_cluster(layout: Layout, *, may_install: bool) -> None:
-    """Start the local cluster unless it is running, and raise if it has no node or is only a worker.
+def install_node_programs(layout: Layout, *, yes: bool) -> None:
+    """Install the programs that the node of a stopped cluster lacks, after asking. Call it in the main thread."""
+    if supervisor_pid(layout) is None:
+        preflight.require_consent_to_install(preflight.NODE_PROGRAMS, yes=yes)
+        preflight.install_programs(preflight.NODE_PROGRAMS)
 
-    With ``may_install``, the programs that a node needs are installed first if they are missing.
-    """
+
+def start_cluster(layout: Layout) -> None:
+    """Start the local cluster unless it is running, and raise if it has no node or is only a worker."""
     if (settings := load_settings(layout)) and settings.joined:
         raise DevError(
             f"this machine is a worker of the cluster at {settings.joined}, and has only a node's rights: run dev on a "
             "control plane, or give it a kubeconfig of that cluster with --allow-context NAME --registry HOST/PATH"
         )
-    is_running = supervisor_pid(layout) is not None
-    if may_install and not is_running:
-        preflight.install_programs(preflight.NODE_PROGRAMS)
-    if not is_running or not layout.cri_socket.exists():
+    if supervisor_pid(layout) is None or not layout.cri_socket.exists():
         command = [sys.executable, "-P", "-m", "sextant", "up", "--detach", "--data-dir", str(layout.root)]
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as up:  # noqa: S603
             try:

@@ -102,6 +102,7 @@ class ReleaseBuilder:
         needs_builder = any(one.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED) for one in release.project.sources)
         if needs_builder and self._may_install:
             if not await find_builder() and not await find_builder(cache=self._cache):
+                preflight.require_consent_to_install(preflight.BUILD_PROGRAMS, yes=self.options.trust.approves_all)
                 await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
             self._may_install = False
         with explain_full_disk(self.target.layout):
@@ -217,7 +218,10 @@ class ReleaseBuilder:
         if artifact.source.name not in self._supervised:
             return artifact
         if self._busybox is None:  # one search for all builds
-            self._busybox = asyncio.create_task(find_busybox(self._cache, may_install=self.options.may_install))
+            search = find_busybox(
+                self._cache, may_install=self.options.may_install, yes=self.options.trust.approves_all
+            )
+            self._busybox = asyncio.create_task(search)
         return await add_supervisor(artifact, await asyncio.shield(self._busybox))
 
 

@@ -15,6 +15,7 @@ from sextant._compose.signals import interrupting
 from sextant.cli._compose.parameters import parameters_of
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import UnansweredError
 from sextant.foundation.errors import SextantError
 
 _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
@@ -31,6 +32,8 @@ def _failing_plainly() -> Iterator[None]:
     except click.NoSuchOption as error:
         command = error.ctx.command_path if error.ctx else "sextant compose"
         message = f"unknown flag: {error.option_name}\n'{command}' does not support it; --help lists its flags"
+    except UnansweredError as error:
+        message = error.refusal("agree with 'sextant compose --yes', before the verb")
     except click.UsageError as error:
         message = error.format_message()
     except SextantError as error:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._conventions.consent import yes_option
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.output import show
 from sextant.cluster.layout import Layout
@@ -13,9 +14,10 @@ from sextant.foundation import exit_codes
 
 @click.command("docker-host")
 @data_dir_option
-@click.option("--no-install", is_flag=True, help="Do not install missing programs, such as runc.")
+@click.option("--no-install", is_flag=True, help="Do not offer to install missing programs, such as runc.")
+@yes_option
 @click.option("--use-context", is_flag=True, help="Also make a Docker context named sextant for it, and select that.")
-def docker_host(data_dir: Path, no_install: bool, use_context: bool = False) -> int:
+def docker_host(data_dir: Path, no_install: bool, use_context: bool = False, yes: bool = False) -> int:
     """Print the DOCKER_HOST of this machine's cluster, which is started if needed.
 
     \b
@@ -26,7 +28,7 @@ def docker_host(data_dir: Path, no_install: bool, use_context: bool = False) -> 
     from sextant._compose.link.starting import start_engine
 
     layout = Layout(data_dir)
-    start_engine(layout, may_install=not no_install)
+    start_engine(layout, may_install=not no_install, yes=yes)
     host = f"unix://{layout.docker_socket}"
     if use_context:
         _select_context(host)

@@ -333,7 +333,7 @@ def _target(layout: Layout, connection: Connection, options: "DevOptions", **fla
 
     Any other cluster is refused unless it is allowed by name.
     """
-    from sextant._project.deploying.target import Target, foreign_context, start_cluster
+    from sextant._project.deploying.target import Target, foreign_context, install_node_programs, start_cluster
     from sextant.client.kubeconfig import load
 
     if connection.server or connection.user or connection.groups or connection.request_timeout:
@@ -347,7 +347,9 @@ def _target(layout: Layout, connection: Connection, options: "DevOptions", **fla
                 f"to use that, or --allow-context {shlex.quote(name)} --registry HOST/PATH to deploy there"
             )
         return Target(layout, config, connection.namespace or config.namespace, False, flags["registry"])
-    start_cluster(layout, may_install=options.may_install)
+    if options.may_install:
+        install_node_programs(layout, yes=options.trust.approves_all)
+    start_cluster(layout)
     config, chosen = load([layout.kubeconfig]).client_config(), load(paths)
     selected = chosen.client_config(context, allow_exec=True) if context or chosen.current_context else config
     return Target(layout, config, connection.namespace or selected.namespace, True, flags["registry"])

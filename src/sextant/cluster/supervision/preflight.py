@@ -19,6 +19,7 @@ from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, chosen
 from sextant.foundation import _presence, extras
+from sextant.foundation._consent import require_consent
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
@@ -57,16 +58,30 @@ def install_programs(
 
     ``wanted`` maps programs to their packages. By default they are those of a node, of builds and of the examples.
     A dynamically linked busybox is only reported, because the static one's package would remove it.
+    The user must have agreed: by ``--install``, or in ``require_consent_to_install``.
     """
     if not wanted and (busybox := find_program("busybox")) and not is_static_program(Path(busybox)):
         remedy = install_hint(EXAMPLE_PROGRAMS["busybox"])
         report_progress(f"the examples need a static busybox, which {busybox} is not: '{remedy}' replaces it")
-    wanted = wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS
-    missing = [package for program, package in wanted.items() if not find_program(program)]
-    if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
+    missing = _installable(wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS)
+    if not missing:
         return
     report_progress(f"installing {', '.join(missing)} with apt-get, {purpose}")
     apt.install([*missing, *(_COMPANIONS[package] for package in missing if package in _COMPANIONS)])
+
+
+def require_consent_to_install(wanted: dict[str, str], *, yes: bool) -> None:
+    """Ask the user if ``install_programs`` would install something, and end the command unless they agree."""
+    if packages := ", ".join(_installable(wanted)):
+        subject = f"apt-get may install {packages}"
+        require_consent(f"Install {packages} with apt-get?", yes=yes, subject=subject)
+
+
+def _installable(wanted: dict[str, str]) -> list[str]:
+    """Return the packages of the missing programs, if this process can install packages."""
+    if os.geteuid() != 0 or shutil.which("apt-get") is None:
+        return []
+    return [package for program, package in wanted.items() if not find_program(program)]
 
 
 def can_run_node() -> bool:
