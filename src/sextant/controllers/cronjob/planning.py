@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
-from sextant.apimachinery.meta import annotations, labels, parse_rfc3339, rfc3339
+from sextant.apimachinery.meta import annotations, controller_of, labels, parse_rfc3339, rfc3339
 from sextant.client.resources import CRONJOBS
 from sextant.controllers.cronjob.schedule import Interval, Schedule
 from sextant.controllers.job.planning import is_finished
@@ -67,16 +67,31 @@ def _last_before(schedule: Schedule, moment: datetime) -> datetime | None:
     return None
 
 
+def job_name(cron_job: JSONObject, due: float) -> str:
+    """Return the name of the Job for the Unix time ``due``."""
+    return f"{cron_job['metadata']['name']}-{int(due) // 60}"
+
+
+def is_scheduled(cron_job: JSONObject, job: JSONObject) -> bool:
+    """Whether the CronJob started ``job`` on its schedule. It also owns the Jobs that were started from it by hand."""
+    if (controller_of(job) or {}).get("uid") != cron_job["metadata"]["uid"]:
+        return False
+    try:
+        due = datetime.fromisoformat(annotations(job).get(SCHEDULED_AT, "")).timestamp()
+    except ValueError:
+        return False
+    return bool(job["metadata"]["name"] == job_name(cron_job, due))
+
+
 def make_job(cron_job: JSONObject, due: datetime) -> JSONObject:
     """Build a CronJob's Job for the scheduled time ``due``.
 
     The name contains the scheduled minute, so a retry cannot create the Job twice.
     """
     metadata, template = cron_job["metadata"], cron_job["spec"]["jobTemplate"]
-    minute = int(due.timestamp()) // 60
     return {
         "metadata": {
-            "name": f"{metadata['name']}-{minute}",
+            "name": job_name(cron_job, due.timestamp()),
             "namespace": metadata["namespace"],
             "labels": dict(labels(template)),
             "annotations": {**annotations(template), SCHEDULED_AT: _local_stamp(cron_job, due)},
@@ -92,8 +107,8 @@ def _local_stamp(cron_job: JSONObject, due: datetime) -> str:
     return due.astimezone(ZoneInfo(cron_job["spec"]["timeZone"])).isoformat().replace("+00:00", "Z")
 
 
-def active_references(owned: Jobs) -> list[JSONObject]:
-    """Return object references to the unfinished Jobs, for the CronJob's ``status.active``."""
+def active_references(active: Jobs) -> list[JSONObject]:
+    """Return object references to Jobs, for the CronJob's ``status.active``."""
     return [
         {
             "apiVersion": "batch/v1",
@@ -102,8 +117,7 @@ def active_references(owned: Jobs) -> list[JSONObject]:
             "namespace": job["metadata"]["namespace"],
             "uid": job["metadata"]["uid"],
         }
-        for job in owned
-        if not is_finished(job)
+        for job in active
     ]
 
 
