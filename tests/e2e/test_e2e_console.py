@@ -66,6 +66,11 @@ type: Warning
 reason: "{MARKUP}"
 message: "{MARKUP}"
 """
+PASTE = """(node, text) => {
+  const clipboardData = new DataTransfer();
+  clipboardData.setData("text/plain", text);
+  node.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true, cancelable: true }));
+}"""
 POST_SPANS = """
 import http.client, sys
 connection = http.client.HTTPConnection("127.0.0.1", 4318)
@@ -137,6 +142,30 @@ async def test_from_the_overview_to_a_crash_and_from_a_spike_to_its_span(shop, p
     await page.get_by_role("link", name="Pod's log at this time").first.click()
     await expect(page.get_by_role("log")).to_contain_text(f"ready {MARKUP}")
     await require_sound(page)
+
+
+@pytest.mark.long
+async def test_saving_pasted_yaml_does_not_erase_a_change_made_since_the_review(shop, page):
+    shop.ok("create configmap shared --from-literal=mine=old")
+    pasted = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shared}, data: {mine: new}}"
+    await sign_in(page, shop)
+    await page.goto(f"{CONSOLE}/resources/configmaps/console/shared?tab=yaml")
+    await page.get_by_role("textbox", name="YAML").click()
+    await page.keyboard.press("Control+A")
+    await page.get_by_role("textbox", name="YAML").evaluate(PASTE, pasted)
+    await page.get_by_role("button", name="Review changes").click()
+    await expect(page.locator("ins", has_text="mine: new")).to_be_visible()
+    shop.ok("label configmap shared theirs=kept")
+    await page.get_by_role("button", name="Save", exact=True).click()
+    await expect(page.get_by_role("dialog")).to_contain_text("has changed since this review")
+    assert shop.path("configmap shared", "{.metadata.labels.theirs} {.data.mine}") == "kept old"
+
+    await page.get_by_role("button", name="Cancel").click()
+    await page.get_by_role("button", name="Review changes").click()
+    await expect(page.locator("del", has_text="theirs: kept")).to_be_visible()
+    await page.get_by_role("button", name="Save", exact=True).click()
+    await expect(page.get_by_role("dialog")).to_be_hidden()
+    assert shop.path("configmap shared", "{.metadata.labels.theirs}{.data.mine}") == "new"
 
 
 @pytest.mark.long

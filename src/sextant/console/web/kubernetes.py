@@ -10,6 +10,7 @@ from typing import Final
 
 import orjson
 
+from sextant.apimachinery.status import failure
 from sextant.client._remotecommand import PROTOCOLS
 from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
@@ -41,20 +42,33 @@ async def forward(client: RestClient, target: str, request: Request) -> Response
 async def as_yaml(client: RestClient, target: str, request: Request) -> Response:
     """Answer GET with an object as YAML. Answer POST with the unified diff that saving the posted YAML would make.
 
-    The diff comes from a dry run, so it includes the server's defaults and what admission changes.
+    The diff comes from a dry run, so it includes the server's defaults and what admission changes. The answer's
+    ``reviewed`` is the YAML to save. It names the version that the diff was made against, so that the API server
+    refuses it after any other write.
     """
-    live = await asyncio.to_thread(_yaml, await client.call("GET", target))
+    live = await client.call("GET", target)
+    text = await asyncio.to_thread(_yaml, live)
     if request.method != "POST":
-        return data(live.encode(), "text/plain; charset=utf-8")
+        return data(text.encode(), "text/plain; charset=utf-8")
+    reviewed = await asyncio.to_thread(_pinned, await request.body(MAX_BODY_BYTES), live)
+    query = [("dryRun", "All"), ("fieldValidation", "Strict")]
     tried = await client.request(
-        "PUT",
-        target.partition("?")[0],
-        [("dryRun", "All"), ("fieldValidation", "Strict")],
-        await request.body(MAX_BODY_BYTES),
-        content_type="application/yaml",
+        "PUT", target.partition("?")[0], query, reviewed.encode(), content_type="application/yaml"
     )
-    lines = await asyncio.to_thread(_diff, live, orjson.loads(tried.body))
-    return document({"diff": lines, "warnings": tried.headers.get_all("warning")})
+    lines = await asyncio.to_thread(_diff, text, orjson.loads(tried.body))
+    return document({"diff": lines, "warnings": tried.headers.get_all("warning"), "reviewed": reviewed})
+
+
+def _pinned(text: bytes, live: JSONObject) -> str:
+    """Return an object's YAML with the resourceVersion of ``live`` unless it has its own."""
+    try:
+        obj = yamlio.load(text)
+    except yamlio.YAMLError as error:
+        raise failure(400, "BadRequest", str(error)) from error
+    if not isinstance(obj, dict) or not isinstance(metadata := obj.get("metadata"), dict):
+        raise failure(400, "BadRequest", "expected an object with apiVersion, kind and metadata")
+    metadata["resourceVersion"] = metadata.get("resourceVersion") or live["metadata"].get("resourceVersion", "")
+    return yamlio.dump(obj)
 
 
 def _yaml(obj: JSONObject) -> str:

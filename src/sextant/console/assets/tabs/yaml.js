@@ -15,8 +15,7 @@ export default async function yamlTab({ kind, object, signal }) {
     const { node, text } = await editor(await (await request(`yaml${path}`, { signal })).text(), isEditable);
     const notice = element("div", { role: "status" });
     async function review() {
-      const body = text();
-      const { diff, warnings } = await json(`yaml${path}`, { method: "POST", body, signal });
+      const { diff, warnings, reviewed } = await json(`yaml${path}`, { method: "POST", body: text(), signal });
       if (!diff.length) return element("p", {}, "Saving would change nothing.");
       const lines = diff.map((line) => element({ "+": "ins", "-": "del" }[line[0]] ?? "span", {}, line));
       const content = [
@@ -24,7 +23,11 @@ export default async function yamlTab({ kind, object, signal }) {
         warnings.map((one) => element("p", { class: "note" }, one)),
       ];
       confirm(`Save ${kind.kind} ${name}`, content, "Save", async () => {
-        await request(`kubernetes${path}?fieldValidation=Strict`, { method: "PUT", type: "application/yaml", body });
+        const options = { method: "PUT", type: "application/yaml", body: reviewed };
+        await request(`kubernetes${path}?fieldValidation=Strict`, options).catch((error) => {
+          if (error.code !== 409) throw error;
+          throw new Error(`Nothing was saved: ${kind.kind} ${name} has changed since this review. Review it again.`);
+        });
         navigate(here({}));
       });
       return "";
