@@ -131,7 +131,8 @@ def operator_decorators() -> str:
 
 def operator_context() -> str:
     methods = [
-        _function("ctx.", getattr(Context, name)) for name in ("apply", "get", "patch", "delete", "event", "now")
+        _function("ctx.", getattr(Context, name))
+        for name in ("apply", "create_once", "get", "patch", "delete", "event", "now")
     ]
     properties = [f"**`ctx.{name}`**<br>\n{_docstring(getattr(Context, name))}" for name in ("client", "logger")]
     return "\n\n".join(methods + properties)

@@ -242,3 +242,22 @@ def test_a_managed_control_plane_has_no_pods_to_scrape(component):
     scraped = named(service(selector={"component": component}, clusterIP="None"), "metrics", namespace="kube-system")
     assert diagnose(snapshot(scraped)) == []
     assert "control plane" in notes(snapshot(scraped))[0].cause
+
+
+@pytest.mark.parametrize(
+    ("observed", "conditions", "edited", "cause"),
+    [
+        (1, {}, 60, "its operator has handled generation 1, but not the current 2"),
+        (2, {"Ready": 1, "Synced": 2}, 60, "its condition Ready is about generation 1, not the current 2"),
+        (2, {"Ready": 2, "Synced": 1}, 60, "its condition Synced is about generation 1, not the current 2"),
+        (1, {"Ready": 1}, 5, ""),
+        (2, {"Ready": 2}, 60, ""),
+        ("5d8f", {"Ready": None}, 60, ""),
+    ],
+)
+def test_a_status_about_an_earlier_generation_is_named(observed, conditions, edited, cause):
+    entries = [{"type": kind, "status": "True", "observedGeneration": seen} for kind, seen in conditions.items()]
+    metadata = {"generation": 2, "managedFields": [{"manager": "helm", "time": ago(edited)}]}
+    status = {"observedGeneration": observed, "conditions": entries}
+    thing = obj("Thing", "a", "example.com/v1", metadata=metadata, status=status)
+    assert [one.cause for one in diagnose(with_custom(thing), ObjectRef("Thing", "shop", "a"))] == [cause] * bool(cause)

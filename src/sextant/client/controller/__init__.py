@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from sextant.client.controller._ownership import NotOwnedError as NotOwnedError
     from sextant.client.controller.custom import CustomResource as CustomResource
     from sextant.client.controller.custom import cel as cel
     from sextant.client.controller.custom import crd as crd
@@ -29,6 +30,7 @@ _HOMES = {
     "Context": "reconciliation",
     "CustomResource": "custom",
     "DaemonContext": "daemons",
+    "NotOwnedError": "_ownership",
     "Operator": "operator",
     "Result": "runner",
     "Runner": "runner",
@@ -44,6 +46,7 @@ __all__ = [
     "CustomResource",
     "DaemonContext",
     "DeniedError",
+    "NotOwnedError",
     "Operator",
     "Result",
     "Runner",

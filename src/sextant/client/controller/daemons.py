@@ -11,6 +11,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.patch import merge
 from sextant.client.cache.informer import EventHandler, last_state
 from sextant.client.controller import blocking
+from sextant.client.controller._failures import Failure
 from sextant.client.controller.reconciler import Callback, ReconciledKind, decode
 from sextant.client.controller.reconciliation import C, Context, OperatorDependencies
 from sextant.client.controller.runner import Result, TerminalError
@@ -82,7 +83,10 @@ class DaemonContext(Context[C]):
 
     def give_up(self, error: TerminalError) -> None:
         self.logger.error("the daemon gives up: %s", error)
-        self._in.record_giving_up(self._raw, error)
+        self.record_failure(error)
+
+    def record_failure(self, error: Exception) -> None:
+        self._in.record_failure(self._raw, Failure.of(error))
 
     def stop(self) -> None:
         self.stopped = True
@@ -207,6 +211,7 @@ class Daemons:
             return None
         except Exception as error:
             context.logger.exception("the daemon failed, and is started again: %r", error)  # noqa: TRY401 - for tests
+            context.record_failure(error)
             context.retries += 1
             context.crash = error
             return float(min(2 ** (context.retries - 1), _MAX_RESTART_SECONDS))

@@ -658,7 +658,7 @@ class Operator:
         self.runners = runners
         self.daemons = [Daemons(callback, dependencies, kind_of(callback), delays) for callback in self._daemons]
         for informer in informers.all():
-            informer.add_handler(EventHandler(on_delete=partial(dependencies.forget_applied, informer.resource)))
+            informer.add_handler(EventHandler(on_delete=partial(dependencies.forget, informer.resource)))
         async with asyncio.TaskGroup() as group:
             group.create_task(informers.run(), name=f"{self.name}.informers")
             group.create_task(recorder.run(), name=f"{self.name}.events")

@@ -15,6 +15,7 @@ from sextant.apimachinery.meta import deletion_timestamp, key_of, uid
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.controller import blocking
+from sextant.client.controller._failures import Failure, ObjectFailures
 from sextant.client.controller.custom import Definition
 from sextant.client.controller.filters import Filter
 from sextant.client.controller.own_writes import OwnWrites
@@ -25,9 +26,14 @@ from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_conflict
 from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
 
 logger = logging.getLogger("sextant.operator")
+
+_SLOW_RETRIES = 16
+"""From this many retries on, they are minutes apart, and each renews the failure's event before it expires."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +170,8 @@ class Invocation:
             if raw is None or not (self._reconciler.is_finalizing(raw) or self._reconciler.matches(raw)):
                 self._failures.pop(key, None)
                 self._succeeded.pop(key, None)
+                if raw is not None:
+                    await self._withdraw_failure(raw)
                 return None
             name = f"{self._reconciler.definition.resource.kind} {key}"
             self._running[key] = None
@@ -173,7 +181,6 @@ class Invocation:
                 logger.debug("%s: %s: %s", name, type(error).__name__, error)
                 self._failures[key] = self._failures.get(key, 0) + 1
                 if isinstance(error, TerminalError):
-                    self._dependencies.record_giving_up(raw, error)
                     del self._failures[key]
                     self.given_up.add(key)
                     if resume := self._running[key]:
@@ -187,20 +194,37 @@ class Invocation:
             return result
 
     async def _reconcile(self, raw: JSONObject) -> Result | None:
-        reconciler, own_writes = self._reconciler, self._kind.own_writes
+        """Call the function or the cleanup, and write the status, which tells of a failure too."""
+        reconciler, context = self._reconciler, None
         finalizers = raw["metadata"].get("finalizers") or []
-        if raw["metadata"].get("deletionTimestamp"):
-            if reconciler.cleanup is not None and reconciler.finalizer in finalizers:
-                return await self._finalize(raw, reconciler.cleanup)
+        if deletion_timestamp(raw) and not reconciler.is_finalizing(raw):
             return None
-        if reconciler.finalizer and reconciler.finalizer not in finalizers:
-            raw = await own_writes.track(raw, self._set_finalizers(raw, [*finalizers, reconciler.finalizer]))
-        obj, context = self._arguments(raw)
         try:
-            result = await blocking.call(reconciler.function, obj, context)
-        finally:
-            # What was found out before a failure is worth telling, too.
-            await own_writes.track(raw, context.write_status())
+            if reconciler.finalizer and reconciler.finalizer not in finalizers:
+                adding = self._set_finalizers(raw, [*finalizers, reconciler.finalizer])
+                raw = await self._kind.own_writes.track(raw, adding)
+            context = self._context(raw)
+            if reconciler.cleanup is not None and reconciler.is_finalizing(raw):
+                if (result := await self._finalize(raw, reconciler.cleanup, context)) is None:
+                    return None
+            else:
+                result = await self._call(raw, context)
+        except Exception as error:
+            self._record_failure(raw, error)
+            await self._write_failure(raw, context, error)
+            raise
+        try:
+            await self._write_success(raw, context)
+        except Exception as error:
+            self._record_failure(raw, error)
+            if not is_conflict(error):
+                await self._write_failure(raw, None, error)
+            raise
+        return result
+
+    async def _call(self, raw: JSONObject, context: Context[Any]) -> Result | None:
+        reconciler = self._reconciler
+        result = await blocking.call(reconciler.function, decode(reconciler.kind, raw, context), context)
         # After a Result the function may have left out children that it still wants.
         if reconciler.prune and result is None:
             await context.prune(self._owned)
@@ -210,16 +234,53 @@ class Invocation:
             raise TerminalError(f"the function returned {result!r:.40}, not Result or None; set ctx.status instead")
         return Result(reconciler.every) if reconciler.every else None
 
-    async def _finalize(self, raw: JSONObject, cleanup: Callable[[Any, Any], Any]) -> Result | None:
-        """Call ``cleanup``, and remove the finalizer once it is done. Until then, the status is written."""
-        obj, context = self._arguments(raw)
+    async def _write_success(self, raw: JSONObject, context: Context[Any]) -> None:
+        failures = self._dependencies.failures.get(uid(raw), ObjectFailures())
+        failure = failures.by_function.pop(self, None)
         try:
-            waiting = await blocking.call(cleanup, obj, context)
+            await self._kind.own_writes.track(raw, context.write_status())
         except Exception:
-            await self._kind.own_writes.track(raw, context.write_status())
+            if failure is not None:
+                failures.by_function[self] = failure
             raise
+        if not failures.by_function:
+            self._dependencies.failures.pop(uid(raw), None)
+
+    async def _withdraw_failure(self, raw: JSONObject) -> None:
+        """Stop showing the function's failure on an object that its filters no longer match."""
+        if self in self._dependencies.failures.get(uid(raw), ObjectFailures()).by_function:
+            await self._write_success(raw, self._context(raw))
+
+    def _record_failure(self, raw: JSONObject, error: Exception) -> None:
+        retries = self._failures.get(key_of(raw), 0)
+        failure = Failure.of(error, retries)
+        by_function = self._dependencies.failures.setdefault(uid(raw), ObjectFailures()).by_function
+        is_news = by_function.get(self) != failure or not retries or retries >= _SLOW_RETRIES
+        by_function[self] = failure
+        if is_news and not failure.is_routine:
+            self._dependencies.record_failure(raw, failure)
+
+    async def _write_failure(self, raw: JSONObject, context: Context[Any] | None, error: Exception) -> None:
+        """Write what the function found out before it failed, or if that is refused, only that it has failed."""
+        track = self._kind.own_writes.track
+        try:
+            try:
+                await track(raw, (context or self._context(raw)).write_status())
+            except (StatusError, TypeError) as refusal:  # TypeError: the status holds what cannot be encoded
+                if context is None or is_conflict(refusal):
+                    raise
+                await track(raw, self._context(raw).write_status())
+        except (SextantError, TransportError, TimeoutError) as refusal:
+            if isinstance(error, TerminalError):
+                raise  # nothing else would try again
+            logger.info("the failure is not shown in the status: %s", refusal, extra={"key": key_of(raw)})
+
+    async def _finalize(
+        self, raw: JSONObject, cleanup: Callable[[Any, Any], Any], context: Context[Any]
+    ) -> Result | None:
+        """Call ``cleanup``, and remove the finalizer unless it asks to be called again."""
+        waiting = await blocking.call(cleanup, decode(self._reconciler.kind, raw, context), context)
         if isinstance(waiting, Result) and waiting.after > 0:
-            await self._kind.own_writes.track(raw, context.write_status())
             return waiting
         try:
             await self._remove_finalizer(raw)
@@ -237,19 +298,19 @@ class Invocation:
         finalizers = raw["metadata"]["finalizers"]
         await self._set_finalizers(raw, [name for name in finalizers if name != self._reconciler.finalizer])
 
-    def _arguments(self, raw: JSONObject) -> tuple[Any, Context[Any]]:
-        definition, kind = self._reconciler.definition, self._reconciler.kind
+    def _context(self, raw: JSONObject) -> Context[Any]:
+        definition = self._reconciler.definition
         try:
             context: Context[Any] = Context(self._dependencies, definition, raw)
-            previous = self._succeeded.get(key_of(raw))
-            context.previous = previous if previous and uid(previous) == uid(raw) else None
-            context.retries = self._failures.get(key_of(raw), 0)
-            context.prunes = self._reconciler.prune
-            return decode(kind, raw, context), context
         except msgspec.ValidationError as error:
             raise TerminalError(
                 f"{definition.resource.kind} {raw['metadata']['name']!r} does not fit its class: {error}"
             ) from error
+        previous = self._succeeded.get(key_of(raw))
+        context.previous = previous if previous and uid(previous) == uid(raw) else None
+        context.retries = self._failures.get(key_of(raw), 0)
+        context.prunes = self._reconciler.prune
+        return context
 
     async def _set_finalizers(self, raw: JSONObject, finalizers: list[str]) -> JSONObject:
         metadata = raw["metadata"]

@@ -2,7 +2,6 @@
 
 import hashlib
 import logging
-import warnings
 from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -12,12 +11,15 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 import msgspec
 import orjson
 
-from sextant.apimachinery.meta import annotations, controller_of, deletion_timestamp, key_of, rfc3339
+from sextant.apimachinery.meta import annotations, controller_of, deletion_timestamp, key_of, uid
 from sextant.apimachinery.patch import merge
 from sextant.apimachinery.status import suppress_status
 from sextant.client._generics import Exactly, ObjectT
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import Deleted, SharedInformer, last_state
+from sextant.client.controller._conditions import Conditions
+from sextant.client.controller._failures import Failure, ObjectFailures
+from sextant.client.controller._ownership import OwnerApplier
 from sextant.client.controller.custom import CustomResource, Definition, resource_type
 from sextant.client.discovery import Discovery
 from sextant.client.events import EventRecorder, EventType
@@ -52,21 +54,24 @@ class OperatorDependencies:
     """The source of the Unix time, if it is not the client's clock."""
     pruned: frozenset[tuple[ResourceType, ResourceType]] = frozenset()
     """The pairs of an owner's kind and a kind of its children that a reconciler prunes, in any version."""
+    failures: dict[str, ObjectFailures] = field(default_factory=dict)
+    """By the uid of each object for which a function is failing."""
 
     def now(self) -> float:
         return (self.wall_clock or self.client.clock.now)()
 
-    def record_giving_up(self, obj: JSONObject, error: Exception) -> None:
-        """Leave the reason of a TerminalError where ``kubectl describe`` shows it."""
-        self.recorder.event(obj, "Warning", "TerminalError", str(error) or "the operator has given up")
+    def record_failure(self, obj: JSONObject, failure: Failure) -> None:
+        """Leave the reason of a failure where ``kubectl describe`` shows it."""
+        self.recorder.event(obj, "Warning", failure.reason, failure.message)
 
     def informer_for(self, resource: ResourceType, namespace: str) -> SharedInformer | None:
         """Return the informer that caches the objects of a kind in ``namespace``, if there is one."""
         return self.informers.find(resource) if not resource.namespaced or self.namespace in ("", namespace) else None
 
-    def forget_applied(self, resource: ResourceType, deleted: Deleted) -> None:
-        """Drop the record of a deleted object, unless it has been applied again since."""
+    def forget(self, resource: ResourceType, deleted: Deleted) -> None:
+        """Drop the records of a deleted object, but not that of a later apply under its name."""
         obj = last_state(deleted)
+        self.failures.pop(uid(obj), None)
         known = self.applied.get((resource, key_of(obj)))
         if known is not None and int(known[1]) <= int(obj["metadata"]["resourceVersion"]):
             del self.applied[resource, key_of(obj)]
@@ -75,41 +80,6 @@ class OperatorDependencies:
 def _by_controller(obj: JSONObject) -> Iterable[str]:
     reference = controller_of(obj)
     return (reference["uid"],) if reference else ()
-
-
-class Conditions:
-    """The status conditions of the object, as they will be written."""
-
-    def __init__(self, present: list[JSONObject], generation: int, now: Callable[[], float]) -> None:
-        self.items = deepcopy(present)
-        self._generation = generation
-        self._now = now
-
-    def get(self, kind: str) -> JSONObject | None:
-        return next((condition for condition in self.items if condition["type"] == kind), None)
-
-    def set(self, kind: str, status: bool | str | None, reason: str, message: str = "") -> None:
-        """Set a condition to True, False or Unknown (None). lastTransitionTime changes only if the status does.
-
-        The status may also be spelt as in Kubernetes: "True", "False" or "Unknown".
-        """
-        text = "Unknown" if status is None else str(bool(status))
-        if isinstance(status, str):
-            if status.capitalize() in ("True", "False", "Unknown"):
-                text = status.capitalize()
-            else:
-                warnings.warn(f"condition {kind}: {status!r} counts as {text}; want True, False or None", stacklevel=2)
-        old = self.get(kind)
-        is_same = old is not None and old["status"] == text
-        fresh = {
-            "type": kind,
-            "status": text,
-            "reason": reason,
-            "message": message,
-            "observedGeneration": self._generation,
-            "lastTransitionTime": old["lastTransitionTime"] if old and is_same else rfc3339(self._now()),
-        }
-        self.items = [fresh if condition is old else condition for condition in self.items] + ([] if old else [fresh])
 
 
 class Context(Generic[C]):
@@ -167,19 +137,27 @@ class Context(Generic[C]):
 
     @overload
     async def apply(
-        self: "Exactly[Context[Any]]", *objects: JSONMapping | CustomResource[Any, Any]
+        self: "Exactly[Context[Any]]", *objects: JSONMapping | CustomResource[Any, Any], adopt: bool = False
     ) -> list[JSONObject]: ...
 
     @overload
-    async def apply(self, *objects: JSONObject | CustomResource[Any, Any]) -> list[JSONObject]: ...
+    async def apply(self, *objects: JSONObject | CustomResource[Any, Any], adopt: bool = False) -> list[JSONObject]: ...
 
-    async def apply(self, *objects: JSONMapping | CustomResource[Any, Any]) -> list[JSONObject]:
+    async def apply(self, *objects: JSONMapping | CustomResource[Any, Any], adopt: bool = False) -> list[JSONObject]:
         """Server-side apply objects. By default they are owned by the reconciled object and in its namespace.
 
         An object that is unchanged since it was last applied is not sent again. Objects may contain Structs, or be
         instances of a ``@crd`` class.
+
+        An existing object must be owned by the reconciled object, or have been applied by this operator and not for
+        another owner. Any other raises ``NotOwnedError``, unless ``adopt`` is true: it is then overwritten, and deleted
+        with its new owner.
         """
-        return [await self._apply_one(_as_json(obj)) for obj in objects]
+        return [await self._apply_one(_as_json(obj), adopt=adopt) for obj in objects]
+
+    async def create_once(self, obj: JSONMapping | CustomResource[Any, Any]) -> JSONObject:
+        """Like ``apply``, but an object that exists is returned unchanged. Use it for a generated password."""
+        return await self._apply_one(_as_json(obj), updates=False)
 
     @overload
     async def get(self, resource: Kind, name: str, namespace: str | None = None) -> JSONObject | None: ...
@@ -255,14 +233,23 @@ class Context(Generic[C]):
                     await self._delete(informer.resource, metadata["name"], metadata.get("namespace", ""), options)
 
     async def write_status(self) -> JSONObject | None:
-        """Write status and conditions if they differ from what the object has. Returns the object if it was written."""
+        """Write status and conditions if they differ from what the object has. Returns the object if it was written.
+
+        While a function fails for the object, the conditions say so, and ``observedGeneration`` does not advance.
+        """
         if self._definition.is_foreign:
             return await self._write_foreign_status()
-        status = {**self._wanted_status(), **({"conditions": self.conditions.items} if self.conditions.items else {})}
-        if not status and (self.status is None or not self._old_status):
-            return None
-        status["observedGeneration"] = self._raw["metadata"].get("generation", 0)
-        if status == self._old_status:
+        failures = self._in.failures.get(uid(self._raw), ObjectFailures())
+        generation, stored = self._raw["metadata"].get("generation", 0), self._old_status.get("conditions") or []
+        conditions = failures.conditions(self.conditions.items, stored, generation, self._in.now)
+        status = {**self._wanted_status(), **({"conditions": conditions} if conditions else {})}
+        has_own_fields = self.status is not None and self._old_status
+        was_written = has_own_fields or self._old_status.keys() & {"conditions", "observedGeneration"}
+        if not failures.by_function and (status or was_written):
+            status["observedGeneration"] = generation
+        elif "observedGeneration" in self._old_status:
+            status["observedGeneration"] = self._old_status["observedGeneration"]
+        if not status or status == self._old_status:
             return None
         resource, metadata = self._definition.resource, self._raw["metadata"]
         place = {key: metadata[key] for key in ("name", "namespace") if metadata.get(key)}
@@ -294,12 +281,13 @@ class Context(Generic[C]):
             resource, metadata["name"], patch, metadata.get("namespace", ""), subresource=subresource
         )
 
-    async def _apply_one(self, obj: JSONObject) -> JSONObject:
+    async def _apply_one(self, obj: JSONObject, *, adopt: bool = False, updates: bool = True) -> JSONObject:
         found = (await self._in.discovery.resource_of(obj)).type
         wanted = self._owned(found, obj)
         key = key_of(wanted)
         self._intended.add((found.group_resource, key))
-        digest = hashlib.blake2b(orjson.dumps(wanted, option=orjson.OPT_SORT_KEYS), digest_size=16).digest()
+        intent = orjson.dumps([wanted, adopt], option=orjson.OPT_SORT_KEYS)
+        digest = hashlib.blake2b(intent, digest_size=16).digest()
         informer = self._in.informer_for(found, wanted["metadata"].get("namespace", ""))
         cached = informer.store.get(key) if informer else None
         if cached is not None and self._in.applied.get((found, key)) == (
@@ -307,9 +295,14 @@ class Context(Generic[C]):
             cached["metadata"].get("resourceVersion"),
         ):
             return deepcopy(cached)
-        written = await self._in.client.apply(found, wanted, field_manager=self._in.name, force=True)
+        if adopt:
+            written = await self._in.client.apply(found, wanted, field_manager=self._in.name, force=True)
+        else:
+            applier = OwnerApplier(self._in.client, self._in.name, uid(self._raw))
+            written = await applier.apply(found, wanted, cached, updates=updates)
         if informer is not None:
-            self._in.applied[found, key] = (digest, written["metadata"]["resourceVersion"])
+            # What ``create_once`` returns need not be what it was given.
+            self._in.applied[found, key] = (digest if updates else b"", written["metadata"]["resourceVersion"])
         return written
 
     def _owned(self, resource: ResourceType, obj: JSONObject) -> JSONObject:

@@ -1,0 +1,145 @@
+"""``ctx.apply`` changes only the operator's own objects, and ``ctx.create_once`` changes none."""
+
+import secrets
+
+import pytest
+
+from sextant.client.controller import CustomResource, NotOwnedError, Operator, _ownership, crd
+from sextant.client.resources import CONFIGMAPS
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+SITES = "/apis/example.com/v1/namespaces/default/sites"
+
+
+@crd(group="example.com")
+class Site(CustomResource[dict[str, str], None]):
+    pass
+
+
+def site(name="a", **spec):
+    return {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": name}, "spec": spec}
+
+
+def config_map(value, **metadata):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m", **metadata}, "data": {"key": value}}
+
+
+def publishing(owns=(CONFIGMAPS,), adopt=False, **metadata):
+    app = Operator("sites")
+
+    @app.reconciler(Site, owns=owns)
+    async def publish(site, ctx):
+        await ctx.apply(config_map(site.spec.get("value", site.name), **metadata), adopt=adopt)
+
+    return app
+
+
+def stored(cluster):
+    found = cluster.call("GET", f"{MAPS}/m")
+    return found["data"]["key"], [owner["name"] for owner in found["metadata"].get("ownerReferences", ())]
+
+
+def failure(cluster, name="a"):
+    conditions = cluster.call("GET", f"{SITES}/{name}").get("status", {}).get("conditions", ())
+    return "".join(condition["message"] for condition in conditions)
+
+
+@pytest.mark.parametrize("owns", [(CONFIGMAPS,), ()], ids=["cached", "not cached"])
+def test_somebody_elses_object_is_refused_until_it_is_gone(cluster, owns):
+    cluster.apply(config_map("theirs"))
+    operator = cluster.start(publishing(owns))
+    cluster.apply(site())
+    operator.settle()
+    assert stored(cluster) == ("theirs", [])
+    assert "ConfigMap default/m exists, and this operator did not make it" in failure(cluster)
+    assert "adopt=True" in failure(cluster)
+    cluster.call("DELETE", f"{MAPS}/m")
+    operator.advance(5)
+    assert (stored(cluster), failure(cluster)) == (("a", ["a"]), "")
+
+
+def test_an_object_is_adopted_on_request(cluster):
+    cluster.apply(config_map("theirs"))
+    operator = cluster.start(publishing(adopt=True))
+    cluster.apply(site())
+    operator.settle()
+    assert stored(cluster) == ("a", ["a"])
+
+
+def test_the_object_of_another_owner_is_refused(cluster):
+    operator = cluster.start(publishing(), rbac=True)
+    for name in "ab":
+        cluster.apply(site(name))
+        operator.settle()
+    assert stored(cluster) == ("a", ["a"])
+    assert "belongs to Site a" in failure(cluster, "b")
+
+
+@pytest.mark.parametrize("metadata", [{}, {"ownerReferences": []}], ids=["owned", "without an owner"])
+def test_what_a_forced_apply_of_an_earlier_release_made_is_still_updated(cluster, metadata):
+    earlier = cluster.start(publishing(adopt=True, **metadata))
+    cluster.apply(site(value="old"))
+    earlier.settle()
+    earlier.stop()
+    cluster.apply(site(value="new"))
+    cluster.start(publishing(**metadata))
+    assert stored(cluster)[0] == "new"
+
+
+@pytest.mark.parametrize("existed", [False, True], ids=["created", "replaced"])
+def test_an_object_that_appears_between_the_check_and_the_write_is_not_overwritten(cluster, monkeypatch, existed):
+    app, refusals, read = Operator("sites"), [], _ownership.find
+
+    async def read_and_interfere(client, *arguments):
+        found = await read(client, *arguments)
+        monkeypatch.setattr(_ownership, "find", read)
+        if found:
+            await client.delete(CONFIGMAPS, "m", "default")
+        await client.create(CONFIGMAPS, config_map("theirs"), "default")
+        return found
+
+    @app.reconciler(Site)
+    async def publish(_site, ctx):
+        if existed:
+            await ctx.apply(config_map("first"))
+        monkeypatch.setattr(_ownership, "find", read_and_interfere)
+        with pytest.raises(NotOwnedError) as refusal:
+            await ctx.apply(config_map("second"))
+        refusals.append(refusal)
+
+    operator = cluster.start(app)
+    cluster.apply(site())
+    operator.settle()
+    assert (stored(cluster), len(refusals)) == (("theirs", []), 1)
+
+
+def test_a_namespace_that_only_has_to_exist_may_be_anybodys(cluster):
+    app = Operator("sites")
+
+    @app.reconciler(Site)
+    async def publish(site, ctx):
+        await ctx.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
+        await ctx.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "own", "labels": site.spec}})
+
+    operator = cluster.start(app)
+    for labels in ({}, {"tier": "web"}):
+        cluster.apply(site(**labels))
+        operator.settle()
+    assert cluster.call("GET", "/api/v1/namespaces/own")["metadata"]["labels"]["tier"] == "web"
+    assert "annotations" not in cluster.call("GET", "/api/v1/namespaces/default")["metadata"]
+
+
+def test_a_generated_password_is_created_once_and_not_pruned(cluster):
+    app, seen = Operator("sites"), []
+
+    @app.reconciler(Site, owns=[CONFIGMAPS], prune=True, every=10)
+    async def publish(_site, ctx):
+        seen.append((await ctx.create_once(config_map(secrets.token_hex())))["data"]["key"])
+
+    operator = cluster.start(app, rbac=True)
+    cluster.apply(site())
+    operator.advance(15)
+    operator.stop()
+    cluster.start(app, rbac=True)
+    assert len(seen) > 2
+    assert set(seen) == {stored(cluster)[0]}
