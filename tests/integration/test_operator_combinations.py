@@ -172,7 +172,6 @@ def test_a_cleanup_may_change_its_object(cluster, others):
     assert [name for one in cluster.call("GET", SECRETS)["items"] for name in one["metadata"]["finalizers"]] == others
 
 
-@pytest.mark.filterwarnings("ignore::sextant.testing.operator.ReconcileWarning")
 def test_an_unfinished_cleanup_reports_its_status(cluster):
     app, steps = Operator("drains"), ["Failed", "Waiting", "Done"]
 
@@ -183,7 +182,7 @@ def test_an_unfinished_cleanup_reports_its_status(cluster):
         return Result(after=10) if steps[0] == "Waiting" else None
 
     app.reconciler(r.SERVICES, labels=MINE, finalizer="example.com/f", cleanup=cleanup)(lambda _service, _ctx: None)
-    operator = cluster.start(app)
+    operator = cluster.start(app, strict=False)
     cluster.apply({**core("Service", "s", labels=MINE), "spec": {"ports": [{"port": 80}]}})
     operator.settle()
     cluster.call("DELETE", SERVICE)

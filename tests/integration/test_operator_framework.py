@@ -63,9 +63,8 @@ def test_own_writes_trigger_nothing_but_other_changes_do(cluster):
     assert cluster.call("GET", "/apis/example.com/v1/probes")["items"] == []
 
 
-@pytest.mark.filterwarnings("ignore::sextant.testing.operator.ReconcileWarning")
 def test_back_off_holds_though_the_status_changes(cluster):
-    operator = cluster.start(counting(fails=True))
+    operator = cluster.start(counting(fails=True), strict=False)
     cluster.apply(probe())
     operator.advance(10)
     assert operator.reconciles == 11  # after 0, 5, 15, 35, ... 5115 ms

@@ -156,7 +156,6 @@ def test_a_daemon_runs_beside_a_reconciler_while_its_object_matches(cluster, dae
     assert seen[3:] == ["ended", 5, "ended", 6, "ended"]
 
 
-@pytest.mark.filterwarnings("ignore::sextant.testing.operator.ReconcileWarning")
 def test_a_daemon_is_restarted_after_a_failure_but_not_after_returning(cluster):
     app, seen = Operator("pumps"), []
 
@@ -166,7 +165,7 @@ def test_a_daemon_is_restarted_after_a_failure_but_not_after_returning(cluster):
         if ctx.retries < 2:
             raise RuntimeError("no luck")
 
-    operator = cluster.start(app)
+    operator = cluster.start(app, strict=False)
     operator.advance(2)
     assert seen == [0, 1]
     operator.advance(100)

@@ -2,15 +2,13 @@
 
 import subprocess
 import sys
-import warnings
 
 import pytest
 from msgspec import Struct
 
 from sextant.client.controller import CustomResource, Operator, TerminalError, crd
-from sextant.client.resources import DEPLOYMENTS, PODS
+from sextant.client.resources import DEPLOYMENTS, JOBS, PODS
 from sextant.foundation import yamlio
-from sextant.testing.operator import ReconcileWarning
 from tests.support import simulation
 
 SITE = "/apis/example.com/v1/namespaces/default/sites/a"
@@ -43,26 +41,36 @@ def started(cluster, decorator="reconciler"):
 
 
 @pytest.mark.parametrize("decorator", ["reconciler", "daemon"])
-def test_settling_warns_or_fails_while_the_last_call_has_crashed(cluster, decorator):
+def test_settling_and_advancing_fail_while_the_last_call_has_crashed(cluster, decorator):
     operator = started(cluster, decorator)
     cluster.apply(site("bug"))
-    with pytest.warns(ReconcileWarning, match=r"raised AttributeError.*size.* at .*test_silent_passes\.py:\d+"):
+    with pytest.raises(AssertionError, match=r"raised AttributeError.*size.* at .*test_silent_passes\.py:\d+"):
         operator.settle()
-    with pytest.raises(AssertionError, match="raised AttributeError"):
-        operator.settle(strict=True)
+    with pytest.raises(AssertionError, match=r"raised AttributeError.*strict=False"):
+        operator.advance(1)
+    operator.settle(strict=False)
+    operator.advance(1, strict=False)
     cluster.apply(site("fast"))
     operator.advance(5)
-    operator.settle(strict=True)
 
 
-@pytest.mark.parametrize(("action", "count"), [("error", 2), ("always", 2), ("ignore", 0)])
-def test_a_filter_can_hide_the_warning_but_not_raise_it(cluster, action, count):
-    operator = started(cluster)
-    cluster.apply(site("bug"))
-    with warnings.catch_warnings(record=True, action=action) as shown:  # as pytest collects its summary
-        operator.settle()
-        operator.advance(1)
-    assert [(one.category, one.filename) for one in shown] == [(ReconcileWarning, __file__)] * count
+def test_a_crash_fails_a_test_that_never_settles(tmp_path):
+    (tmp_path / "test_crash.py").write_text("""
+import time
+from sextant.client.controller import Operator
+from sextant.client.resources import CONFIGMAPS
+
+def test_it(cluster):
+    app = Operator("crashing")
+    app.reconciler(CONFIGMAPS, labels={"mine": True})(lambda obj, ctx: obj["absent"])
+    operator = cluster.start(app)
+    cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"mine": ""}}})
+    while "KeyError" not in operator.report():
+        time.sleep(0.05)
+""")
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "the last call of ConfigMap for default/a raised KeyError" in done.stdout
 
 
 @pytest.mark.parametrize("decorator", ["reconciler", "daemon"])
@@ -124,7 +132,7 @@ def test_a_run_warns_of_the_hook_that_succeeded_only_because_it_is_simulated(tmp
             "kind": "Pod",
             **simulation.pod(name, outcome, {"name": name}, restartPolicy="Never"),
         }
-        pod["metadata"]["annotations"]["helm.sh/hook"] = "test"
+        pod["metadata"]["annotations"]["helm.sh/hook"] = "post-install"
         return pod
 
     server = {"apiVersion": "v1", "kind": "Pod", **simulation.pod("server")}
@@ -137,3 +145,21 @@ def test_a_run_warns_of_the_hook_that_succeeded_only_because_it_is_simulated(tmp
     assert [line for line in done.stderr.splitlines() if "only simulated" in line] == [
         "warning: container ping (app:1) of pod ping was only simulated: it counted as succeeded, but nothing ran"
     ]
+
+
+async def test_a_charts_test_does_not_succeed_without_a_stated_result():
+    def hook(obj, events="test"):
+        obj["metadata"].setdefault("annotations", {})["helm.sh/hook"] = events
+        return obj
+
+    pods = [
+        hook(simulation.pod("unstated", restartPolicy="Never"), "post-install, test"),
+        hook(simulation.pod("stated", {"exit-code": "0"}, restartPolicy="Never")),
+    ]
+    async with simulation.simulated() as cluster:
+        await simulation.create(cluster, PODS, *pods)
+        await simulation.create(cluster, JOBS, hook(simulation.job("job", backoffLimit=0)))
+        await cluster.settle()
+        phases = {name[:8]: pod["status"]["phase"] for name, pod in (await simulation.by_name(cluster)).items()}
+        assert (phases.pop("unstated"), phases.pop("stated"), *phases.values()) == ("Failed", "Succeeded", "Failed")
+        assert cluster.presumed_successes() == []

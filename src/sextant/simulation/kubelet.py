@@ -10,7 +10,8 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.events import EventRecorder
-from sextant.client.resources import NODES, PODS, SERVICES
+from sextant.client.lookup import find
+from sextant.client.resources import JOBS, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
@@ -32,7 +33,7 @@ from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.reclaim import VolumeReclaimer
 from sextant.simulation._ip_families import in_families
 from sextant.simulation.isolation import SimulatedVolumes, isolated
-from sextant.simulation.outcomes import Outcome, PodRule, outcome_of
+from sextant.simulation.outcomes import Outcome, PodRule, as_test, is_helm_test, outcome_of
 from sextant.simulation.registration import RUNTIME_NAME
 from sextant.simulation.runtime import DirectCRIClient, SimulatedImages, SimulatedRuntime
 from sextant.wire.http.messages import Reply, Request, Response
@@ -62,6 +63,7 @@ class SimulatedKubelet:
         self._running: PodWorkers | None = None
         self._left_running: list[JSONObject] = []
         self._is_reclaiming = False
+        self._helm_tests: set[str] = set()
 
     def sync(self, pod: JSONObject) -> None:
         """Start or update a pod that is bound to this node."""
@@ -72,6 +74,7 @@ class SimulatedKubelet:
         self._workers().sync(self._isolated(pod))
 
     def deleted(self, pod: JSONObject) -> None:
+        self._helm_tests.discard(meta.uid(pod))
         self._workers().deleted(self._isolated(pod))
 
     def reclaim_volumes(self) -> None:
@@ -163,10 +166,20 @@ class SimulatedKubelet:
         return self._informers.informer(NODES).lister.get(self._info.name) or self.registration.node
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
+        if await self._runs_helm_test(pod):
+            self._helm_tests.add(meta.uid(pod))
         return forbidden_sysctl(pod, ()) or admit(pod, self._workers().neighbours(pod), self._node())
 
+    async def _runs_helm_test(self, pod: JSONObject) -> bool:
+        owner = meta.controller_of(pod)
+        if owner is None or owner["kind"] != "Job":
+            return is_helm_test(pod)
+        job = await find(self._informers.client, JOBS, owner["name"], meta.namespace(pod))  # a node may not read Jobs
+        return is_helm_test(job or pod)
+
     def _outcome(self, uid: str, container: str) -> Outcome:
-        return outcome_of(self._workers()[uid].pod, container, self._rules)
+        outcome = outcome_of(self._workers()[uid].pod, container, self._rules)
+        return as_test(outcome) if uid in self._helm_tests else outcome
 
     def _container_changed(self, event: JSONObject) -> None:
         if self._running is not None:

@@ -3,7 +3,7 @@
 import math
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,10 @@ from sextant.simulation.files import GROUP, read_file
 ANNOTATION_PREFIX = f"{GROUP}/"
 _OOM_EXIT_CODE = 137
 _FAILING_COMMAND = re.compile(r"(\S*sh -c )?((/usr)?/bin/)?false|\S*sh -c exit [1-9]\d?")
+_UNRUN_TEST = (
+    "This test did not run, since the container is only simulated. Run it with 'sextant test --containers', "
+    "or state its result with the exitCode of a pod rule."
+)
 _USAGE_ANNOTATIONS = (f"{ANNOTATION_PREFIX}cpu", f"{ANNOTATION_PREFIX}memory")
 
 
@@ -80,7 +84,7 @@ class Outcome:
     logs: Sequence[str]
     usage: Mapping[str, int] = field(default_factory=dict, hash=False)
     is_presumed: bool = False
-    """Whether it does the work of a Job or a Helm hook, and succeeds although no rule says so."""
+    """Whether it does the work of a Job or a Helm hook, and no rule gives its result."""
     hopeless_probe: str = ""
     """The field of a probe that could never pass, whatever the image does."""
 
@@ -117,6 +121,19 @@ def outcome_of(pod: JSONMapping, name: str, rules: Sequence[PodRule]) -> Outcome
         is_presumed=is_task and rule.exit_code is None and not rule.oom_killed and rule.run_for != "forever",
         hopeless_probe=_hopeless_probe(container) if rule.ready is None else "",
     )
+
+
+def is_helm_test(obj: JSONMapping) -> bool:
+    """Whether a Pod or a Job is a hook that ``helm test`` runs."""
+    events = (obj["metadata"].get("annotations") or {}).get("helm.sh/hook", "").split(",")
+    return any(event.strip().lower() in {"test", "test-success"} for event in events)
+
+
+def as_test(outcome: Outcome) -> Outcome:
+    """Return the outcome for a container of a chart's test, which fails unless a rule gives its result."""
+    if not outcome.is_presumed:
+        return outcome
+    return replace(outcome, exit_code=1, logs=[*outcome.logs, _UNRUN_TEST])
 
 
 def annotates_usage(pod: JSONMapping) -> bool:

@@ -96,7 +96,7 @@ class SimulatedRuntime(FakeRuntime):
             self.write_log(container, outcome.logs)
 
         def finish() -> None:
-            if outcome.is_presumed:
+            if outcome.is_presumed and not outcome.exit_code:
                 pod = self.sandboxes[container.sandbox].config["metadata"]["name"]
                 self.presumed[f"{container.name} ({container.config['image']['image']})"] = pod
             self.exit(container, outcome.exit_code, outcome.exit_reason)

@@ -97,10 +97,11 @@ class BackgroundCluster:
         """Return the cluster's Unix time."""
         return self._cluster.clock.now()
 
-    def start(self, operator: "Operator", *, rbac: bool = False) -> "RunningOperator":
+    def start(self, operator: "Operator", *, rbac: bool = False, strict: bool = True) -> "RunningOperator":
         """Install an operator's CRDs and run it until the cluster ends. Returns a handle to it once it is idle.
 
         With ``rbac``, it reconciles with the rights that its manifests grant, not with the administrator's.
+        Unless ``strict`` is false, an unexpected exception of its functions fails the test.
         """
         own_client = None
         if rbac:
@@ -110,7 +111,7 @@ class BackgroundCluster:
             own_client = self._cluster.client(f"system:serviceaccount:default:{operator.name}", groups)
         skipped = max((earlier.skipped_seconds for earlier in self.operators), default=0.0)
         running: RunningOperator = import_module("sextant.testing.operator").RunningOperator(
-            operator, self._cluster.client(), self._run, own_client, skipped
+            operator, self._cluster.client(), self._run, own_client, skipped, strict=strict
         )
         self._stack.callback(running.stop)
         self.operators.append(running)

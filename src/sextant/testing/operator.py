@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import logging
 import traceback
-import warnings
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, cast
@@ -31,10 +30,6 @@ _LOGGER = logging.getLogger("sextant.operator")
 
 def _is_about_events(method: str, target: str) -> bool:
     return resolve(method, target.partition("?")[0], {}).group_resource in ("events", "events.events.k8s.io")
-
-
-class ReconcileWarning(UserWarning):
-    """An operator has settled while the last call of one of its functions ended in an unexpected exception."""
 
 
 class _FaultyTransport:
@@ -83,6 +78,8 @@ class RunningOperator:
         run: Callable[[Coroutine[Any, Any, Any]], Any],
         own_client: RestClient | None = None,
         skipped_before: float = 0.0,
+        *,
+        strict: bool = True,
     ) -> None:
         """``client`` is an administrator's. The operator's functions use ``own_client``, if it is given.
 
@@ -100,6 +97,9 @@ class RunningOperator:
         self._history = _History(self._delays)
         self._task: asyncio.Task[None] | None = None
         self._log_level = _LOGGER.level
+        self._strict = strict
+        self._examined: set[str] = set()
+        """The functions and objects whose crash the test has been failed for, or has allowed."""
 
     @property
     def reconciles(self) -> int:
@@ -123,28 +123,34 @@ class RunningOperator:
         _LOGGER.setLevel(self._log_level)
         self._run(self._stop())
 
-    def settle(self, timeout_seconds: float = 30.0, *, strict: bool = False) -> None:
+    def settle(self, timeout_seconds: float = 30.0, *, strict: bool | None = None) -> None:
         """Wait until the operator has seen every change and has no work. Retries due within 0.1 s run too.
 
-        It gives a ReconcileWarning while the last reconcile of an object has ended in an unexpected exception.
+        ``strict`` overrides that of ``cluster.start`` for this call.
 
         Raises:
             AssertionError: it is still busy after ``timeout_seconds``, as when it keeps changing what it watches; or,
-                with ``strict``, in place of that warning.
+                if strict, the last reconcile of an object has ended in an unexpected exception.
 
         """
         self._run(self._run_until(self._delays.monotonic() + _QUICK_RETRY_SECONDS, timeout_seconds))
         self._report_crashes(strict=strict)
 
-    def advance(self, seconds: float, timeout_seconds: float = 60.0) -> None:
+    def advance(self, seconds: float, timeout_seconds: float = 60.0, *, strict: bool | None = None) -> None:
         """Let ``seconds`` of virtual time pass, running each timer, requeue and retry when it is due.
 
-        ``timeout_seconds`` limits the real time spent waiting for the operator to become idle.
+        ``timeout_seconds`` limits the real time spent waiting for the operator to become idle. Like ``settle``,
+        it fails after a crash.
         """
         end = self._delays.monotonic() + seconds
         self._run(self._run_until(end, timeout_seconds))
         self._run(self._delays.advance(end - self._delays.monotonic()))
-        self._report_crashes(strict=False)
+        self._report_crashes(strict=strict)
+
+    def require_no_new_crash(self) -> None:
+        """Fail, if strict, for a crash that no call of ``settle`` or ``advance`` has seen."""
+        if self._strict:
+            self._fail_for([crash for crash in self._run(self._crashes()) if crash[0] not in self._examined])
 
     def inject_conflicts(self, count: int = 1) -> None:
         """Make the operator's next ``count`` writes fail with 409 Conflict."""
@@ -165,20 +171,22 @@ class RunningOperator:
         ]
         return "\n".join(["reconciles:", *self._history.lines[-50:], "events:", *rows[-50:]])
 
-    def _report_crashes(self, *, strict: bool) -> None:
-        if not (crashes := self._run(self._crashes())):
+    def _report_crashes(self, *, strict: bool | None) -> None:
+        crashes = self._run(self._crashes())
+        self._examined = {subject for subject, _ in crashes}
+        if self._strict if strict is None else strict:
+            self._fail_for(crashes)
+
+    def _fail_for(self, crashes: list[tuple[str, Exception]]) -> None:
+        if not crashes:
             return
         subject, error = crashes[0]
         frame = traceback.extract_tb(error.__traceback__)[-1]
         others = f", as did {len(crashes) - 1} more" if crashes[1:] else ""
-        message = f"{self.name}: the last call of {subject} raised {error!r} at {frame.filename}:{frame.lineno}{others}"
-        if strict:
-            raise AssertionError(message) from error
-        try:
-            warnings.warn(message, ReconcileWarning, stacklevel=3)
-        except ReconcileWarning as warning:  # an "error" filter has raised it, but only ``strict`` may fail a test
-            caller = traceback.extract_stack(limit=3)[0]
-            warnings.showwarning(warning, ReconcileWarning, caller.filename, caller.lineno or 0)
+        raise AssertionError(
+            f"{self.name}: the last call of {subject} raised {error!r} at {frame.filename}:{frame.lineno}{others}; "
+            "if the test expects that, pass strict=False"
+        ) from error
 
     async def _crashes(self) -> list[tuple[str, Exception]]:
         runners = self._operator.runners.items()

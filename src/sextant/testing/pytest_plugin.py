@@ -51,6 +51,8 @@ def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
             *(manifest if isinstance(manifest, dict) else request.config.rootpath / manifest for manifest in manifests)
         )
         yield running
+        for operator in running.operators:
+            operator.require_no_new_crash()
 
 
 def _redirect_clients(monkeypatch: pytest.MonkeyPatch, kubeconfig: str) -> None:
