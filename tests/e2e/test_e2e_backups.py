@@ -27,7 +27,7 @@ def back_up_and_check(cluster: Cluster) -> None:
     transactions = until(lambda: databases.committed_to_postgres(cluster), 60, "PostgreSQL writes")
     rows = databases.committed_to_sqlite(cluster.data_dir)
 
-    databases.sextant(cluster, "backup", archive)
+    databases.sextant(cluster, "backup", "--yes", archive)
     databases.sextant(cluster, "restore", archive, "--data-dir", copy)
 
     databases.check_sqlite(copy, rows)

@@ -309,7 +309,7 @@ def test_containers_outlast_restores(private):
     build(private, b"first")
     built = private.start(SERVER, Image="built", Env=["OWN=own"], HostConfig=policy("always"))
     archive = str(private.cluster.root / "backup.tar.gz")
-    sextant(private, "backup", archive)
+    sextant(private, "backup", "--yes", archive)
     sextant(private, "snapshot save", "older", "--state-only")
     newer = private.start(SERVER, HostConfig=policy("always"))
     has_run(private, newer, 1)
@@ -346,7 +346,7 @@ def test_a_restored_project_starts_from_an_image_that_is_built_again(private):
     container = private.inspect("shop-web-1")["Id"]
     namespace = kubectl_of(private).get(f"{pods_of(container)} -A")["items"][0]["metadata"]["namespace"]
     archive = str(private.cluster.root / "backup.tar.gz")
-    sextant(private, "backup", archive)
+    sextant(private, "backup", "--yes", archive)
     private.cluster.stop()
     shutil.rmtree(private.cluster.data_dir)
     sextant(private, "restore", archive)

@@ -77,7 +77,7 @@ def copy_without(original, name, root):
 def succeeds(layout, *words):
     with pytest.raises(SystemExit) as ended:
         main([*map(str, words), "--data-dir", str(layout.root)])
-    return not ended.value.code
+    return ended.value.code in (None, 0, 4)  # 4: the archive is sound, and a warning names what it lacks
 
 
 async def start(layout, original):
@@ -104,7 +104,7 @@ def test_each_file_is_lost_in_turn(original, tmp_path, capsys, monkeypatch):
     for number, name in enumerate(names):
         damaged = copy_without(original, name, tmp_path / f"d{number}")
         capsys.readouterr()
-        if succeeds(damaged, "backup", archive):
+        if succeeds(damaged, "backup", "--yes", archive):
             restored = Layout(tmp_path / f"r{number}")
             assert succeeds(restored, "backup", "--verify", archive), name
             assert succeeds(restored, "restore", archive), name

@@ -1,4 +1,4 @@
-"""What ``backup`` and ``restore`` do for buckets, pipes and encrypted archives, as set in ``backup.yaml``."""
+"""What backups and exported snapshots do for buckets, pipes and encrypted archives, as set in ``backup.yaml``."""
 
 import signal
 from collections.abc import Iterator, Sequence
@@ -24,26 +24,59 @@ from sextant.cluster.offsite.locations import (
     leave_shared_series,
     note_archive,
     own_series,
-    staging_directory,
 )
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision._read_back import replacing_compared
 from sextant.cluster.supervision.backup_schedule import FILE_NAME, Schedule, read_schedule
 from sextant.cluster.supervision.backups import BackupError, require_cluster
+from sextant.foundation import _presence
+from sextant.foundation._consent import require_consent
 from sextant.foundation._links import followed
 from sextant.foundation.clock import SystemClock
 
 
+def keys_for(layout: Layout, target: S3Location | Path, given: Sequence[str] = (), *, unencrypted: bool) -> list[Any]:
+    """Return the public keys for an archive: the ``given`` ones, or else those of ``backup.yaml``.
+
+    Raises:
+        BackupError: there are none, and it is named ``*.age`` or would go to a bucket without the user's choice.
+
+    """
+    recipients = given if given or unencrypted else (read_schedule(layout) or Schedule()).recipients
+    if not recipients and target.name.lower().endswith(ENCRYPTED_SUFFIX):
+        raise BackupError(
+            f"{target.name} needs a public key: list recipients in {FILE_NAME}, or give backup --recipient"
+        )
+    if isinstance(target, S3Location) and not (recipients or unencrypted or _schedule_for(layout, target).unencrypted):
+        raise BackupError(
+            f"{target} would get the cluster's keys unencrypted: "
+            f"give --recipient, list recipients in {FILE_NAME}, or add --unencrypted"
+        )
+    return encryption.parse_recipients(recipients) if recipients else []
+
+
+def require_consent_to_replace(target: Path, *, yes: bool) -> None:
+    """Ask before an archive takes the place of a file that is not empty."""
+    if not streams.is_stream(target) and _presence.is_file(target) and target.stat().st_size:
+        _require_consent_to_replace(target, yes=yes)
+
+
+def _require_consent_to_replace(target: S3Location | Path, *, yes: bool) -> None:
+    require_consent(f"{target} exists. Replace it?", yes=yes, subject=f"the existing {target} may be replaced")
+
+
 def back_up_to_bucket(
-    layout: Layout, save: transfer.Save, target: S3Location, recipients: Sequence[str], keep: int | None
+    layout: Layout, save: transfer.Save, target: S3Location, keys: list[Any], keep: int | None, *, yes: bool
 ) -> None:
     """Upload a backup. In a folder it gets the next numbered name, and then all but ``keep`` of those are deleted."""
     require_cluster(layout)
     folder = target
     schedule = _schedule_for(layout, target)
-    keys = _keys(layout, target.name, recipients or schedule.recipients)
     with _connected(layout, schedule) as client, _interruptible():
         earlier = transfer.own_archives(layout, client, target) if target.is_folder else []
+        may_replace = not target.is_folder and (yes or client.has(target))
+        if may_replace:
+            _require_consent_to_replace(target, yes=yes)
         if target.is_folder:
             if not earlier:
                 _warn_of_vanished(layout, client, folder)
@@ -55,16 +88,15 @@ def back_up_to_bucket(
             note_archive(layout, name)
             target = target.joined(name.text(is_encrypted=bool(keys)))
         try:
-            size = transfer.upload(layout, save, client, target, keys, may_replace=not folder.is_folder)
+            size = transfer.upload(layout, save, client, target, keys, may_replace=may_replace)
         except ObjectExistsError as error:
-            click.echo(f"warning: {leave_series(layout)}", err=True)
+            if folder.is_folder:
+                click.echo(f"warning: {leave_series(layout)}", err=True)
             raise BackupError(f"{error}: back up again") from error
         if folder.is_folder:
             note_consistency(layout, name)
             last_backup.note_upload(layout, str(folder), target.name)
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)
-        if not keys:
-            click.echo("warning: it is not encrypted, and holds the cluster's keys: name a recipient", err=True)
         if keep and folder.is_folder:
             _delete_expired(layout, client, folder, schedule.adopt, keep)
 
@@ -90,22 +122,26 @@ def _delete_expired(layout: Layout, client: S3Client, folder: S3Location, adopte
         click.echo(f"warning: {offer}", err=True)
 
 
-def back_up_encrypted(layout: Layout, save: transfer.Save, target: Path, recipients: Sequence[str]) -> None:
+def back_up_encrypted(layout: Layout, save: transfer.Save, target: Path, keys: list[Any]) -> None:
     require_cluster(layout)
-    keys = _keys(layout, target.name, recipients)
     is_file = not streams.is_stream(target)
     written = followed(target) if is_file else target
     if is_file:
         last_backup.require_same_disk(layout, written.parent)
-    with _interruptible(), (replacing_compared if is_file else streams.writer)(target) as file:
-        transfer.write_encrypted(layout, save, target.name, file, keys)
+    write_encrypted(layout, save, target, keys)
     if is_file:
         last_backup.note_files(layout, written.parent, [written.name])
 
 
-def is_users_stream(layout: Layout, target: Path) -> bool:
-    """Whether ``target`` is a pipe or a device, other than the FIFO that the rootless step of a transfer writes to."""
-    return streams.is_stream(target) and target.parent != staging_directory(layout)
+def write_encrypted(layout: Layout, save: transfer.Save, target: Path, keys: list[Any]) -> None:
+    opening = streams.writer if streams.is_stream(target) else replacing_compared
+    with _interruptible(), opening(target) as file:
+        transfer.write_encrypted(layout, save, target.name, file, keys)
+
+
+def report_written(name: str, target: Path, *, is_encrypted: bool) -> None:
+    what = str(target) if streams.is_stream(target) else f"{name}, {target.stat().st_size / 1e6:.1f} MB"
+    click.echo(f"written: {what}{', encrypted' if is_encrypted else ''}", err=True)
 
 
 @contextmanager
@@ -159,15 +195,6 @@ def _require_key(source: S3Location | Path, identity: Path | None) -> None:
 def _warn_of_needless_key(source: S3Location | Path, identity: Path | None) -> None:
     if identity:
         click.echo(f"warning: {source} is not encrypted", err=True)
-
-
-def _keys(layout: Layout, name: str, recipients: Sequence[str]) -> list[Any]:
-    """Return the public keys for the archive ``name``. One that ends in ``.age`` is never left unencrypted."""
-    if not recipients and name.lower().endswith(ENCRYPTED_SUFFIX):
-        recipients = (read_schedule(layout) or Schedule()).recipients
-        if not recipients:
-            raise BackupError(f"{name} needs a public key: give --recipient, or list recipients in {FILE_NAME}")
-    return encryption.parse_recipients(recipients)
 
 
 def _schedule_for(layout: Layout, location: S3Location) -> Schedule:

@@ -85,7 +85,7 @@ def test_a_damaged_store_fails_a_backup_and_the_verification_of_an_earlier_one(c
     for file in layout.store.glob("*.log"):
         file.write_bytes(b"garbage" * 1000)
     write_earlier_archive(layout.root, archive)
-    for result in (cli(*verify), cli("backup", archive, "--data-dir", layout.root)):
+    for result in (cli(*verify), cli("backup", "-y", archive, "--data-dir", layout.root)):
         assert (result.code, "is damaged: store/00000001.log" in result.err) == (1, True)
 
 

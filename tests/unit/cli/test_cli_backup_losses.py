@@ -114,7 +114,7 @@ async def test_the_key_of_an_encrypted_object_is_missed(cli, layout):
     async with running({"store": engine}):
         await engine.txn(TxnRequest(success=(PutRequest(key, cipher.prefix + cipher.seal(b"{}", key)),)))
     file.write_text(ENCRYPTION.replace("AAAA", "BBBB"))
-    for step, code in {"backup b.tar": 0, "backup --verify b.tar": 1, "restore b.tar --data-dir copy": 0}.items():
+    for step, code in {"backup b.tar": 4, "backup --verify b.tar": 1, "restore b.tar --data-dir copy": 0}.items():
         result = cli(*step.split())
         assert (result.code, "lacks the key 'first' of encryption.yaml" in result.err) == (code, True), step
     assert "lacks the key 'first'" in backup_warnings(layout)[0]
@@ -128,7 +128,8 @@ def test_only_the_owners_links_are_followed_and_the_others_are_named(cli, layout
     move_out(layout.root / name, tmp_path)
     for step in ("backup b.tar", "backup --verify b.tar", "restore b.tar --data-dir copy"):
         result = cli(*step.split())
-        assert (result.code, name in result.err) == (0, not is_saved)
+        is_incomplete = not is_saved and step.startswith("backup")
+        assert (result.code, name in result.err) == (4 if is_incomplete else 0, not is_saved)
     assert (b"hunter2" in (tmp_path / "b.tar").read_bytes()) == is_saved
 
 
@@ -137,7 +138,7 @@ def test_a_file_of_the_last_backup_that_has_gone_is_named(cli, layout):
     (layout.root / "password").touch()
     cli("backup", "b.tar")
     (layout.root / "password").unlink()
-    assert f"the last backup held {layout.root}/password" in cli("backup", "b.tar").err
+    assert f"the last backup held {layout.root}/password" in cli("backup", "-y", "b.tar").err
 
 
 @pytest.fixture
@@ -155,7 +156,7 @@ def test_a_disk_that_the_last_backup_held_is_missed(cli, layout, mounted, remedy
     assert cli("start-afresh", photos).code == 1
     mounted.clear()
     for _ in range(2):
-        result = cli("backup", "b.tar")
+        result = cli("backup", "-y", "b.tar")
         assert (result.code, f"{photos} is missing" in result.err) == (1, True)
     if remedy == "mount":
         mounted.append(photos)
@@ -163,7 +164,7 @@ def test_a_disk_that_the_last_backup_held_is_missed(cli, layout, mounted, remedy
         assert cli("start-afresh", photos).code == 0
     else:
         shutil.rmtree(photos.parent)
-    assert cli("backup", "b.tar").code == 0
+    assert cli("backup", "-y", "b.tar").code == 0
 
 
 def test_an_archive_may_be_moved_away_but_none_goes_into_a_bare_mount_point(cli, layout, tmp_path, mounted):

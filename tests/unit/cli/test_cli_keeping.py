@@ -63,7 +63,7 @@ def test_a_running_cluster_is_not_forgotten_nor_copied_without_its_control_plane
 def test_forgetting_leaves_what_is_not_the_clusters(cli, layout):
     (layout.root / "thesis.txt").write_text("x")
     asked = cli("forget", "--data-dir", layout.root)
-    assert (asked.code, "say --yes" in asked.err) == (2, True)
+    assert (asked.code, "add --yes" in asked.err) == (2, True)
     assert cli("forget", "--yes", "--data-dir", layout.root).code == 0
     assert [path.name for path in layout.root.iterdir()] == ["thesis.txt"]
     (layout.root / "thesis.txt").unlink()
@@ -193,7 +193,7 @@ def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkey
 def test_a_second_restore_removes_what_the_first_wrote_and_nothing_else(cli, layout, half, tmp_path):
     (layout.store / "first").rename(layout.store / "second")
     (layout.node / "volumes/pvc-1").rename(layout.node / "volumes/pvc-2")
-    cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
+    cli("backup", "-y", tmp_path / "b.tar", "--data-dir", layout.root)
     assert cli("restore", tmp_path / "b.tar", "--data-dir", half.root).code == 0
     assert [path.name for path in half.store.iterdir()] == ["second"]
     assert {path.name for path in (half.node / "volumes").iterdir()} == {"earlier", "pvc-2"}

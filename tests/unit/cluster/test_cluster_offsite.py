@@ -1,6 +1,7 @@
 """Backups to a bucket and their encryption, through the commands, against a mock of S3."""
 
 import contextlib
+import json
 import os
 import random
 import shutil
@@ -18,6 +19,7 @@ from sextant.cluster.offsite import bucket
 from sextant.cluster.offsite.locations import own_series
 from sextant.cluster.supervision import backup_schedule
 from sextant.cluster.supervision.backup_schedule import backup_metrics, backup_problem, read_schedule
+from sextant.foundation._consent import UnansweredError
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
@@ -58,6 +60,8 @@ def site(root, rows=b"rows"):
 
 
 def run(command, root, *words):
+    if command is backup and not {"-r", "--verify"} & set(words) and not (root / "backup.yaml").exists():
+        words = (*words, "--unencrypted")
     result = CliRunner().invoke(
         command, [*words, "--data-dir", str(root)], catch_exceptions=False, standalone_mode=False
     )
@@ -112,8 +116,27 @@ def test_a_download_that_a_server_begins_anew_is_not_taken_for_resumed(s3, tmp_p
         run(restore, tmp_path / "b", FOLDER)
 
 
-def test_a_named_archive_is_uploaded_with_a_warning_if_it_is_not_encrypted(s3, tmp_path):
-    assert "not encrypted" in run(backup, site(tmp_path / "a").root, f"S3://{BUCKET}/día 1/b.tar.gz")
+def test_a_bucket_gets_no_unencrypted_archive_unless_that_is_chosen(s3, key, tmp_path):
+    layout = site(tmp_path / "a")
+    for schedule in ({}, {"directory": FOLDER}, {"directory": "s3://another", "unencrypted": True}):
+        (layout.root / "backup.yaml").write_text(json.dumps(schedule))
+        with pytest.raises(SextantError, match=r"would get the cluster's keys unencrypted: .* --unencrypted"):
+            run(backup, layout.root, FOLDER)
+    (layout.root / "backup.yaml").write_text(json.dumps({"directory": FOLDER}))
+    assert "set 'unencrypted: true'" in backup_problem(layout)
+    assert not s3.objects
+    for schedule in ({"directory": FOLDER, "unencrypted": True}, {"recipients": [key]}):
+        (layout.root / "backup.yaml").write_text(json.dumps(schedule))
+        run(backup, layout.root, FOLDER)
+    assert [data.startswith(b"age-") for _, data in s3.objects.values()] == [False, True]
+
+
+def test_a_named_archive_is_not_replaced_unasked(s3, tmp_path):
+    url = f"S3://{BUCKET}/día 1/b.tar.gz"
+    run(backup, site(tmp_path / "a", b"older").root, url)
+    with pytest.raises(UnansweredError, match="may be replaced: add --yes"):
+        run(backup, site(tmp_path / "a").root, url)
+    run(backup, tmp_path / "a", url, "-y")
     assert list(s3.objects) == ["día 1/b.tar.gz"]
     run(restore, tmp_path / "b", f"s3://{BUCKET}/día 1/b.tar.gz")
     assert (tmp_path / "b/store/log").read_bytes() == b"rows"
@@ -150,7 +173,7 @@ def test_a_backup_replaces_the_target_of_a_link(key, tmp_path, name, has_target)
         target.write_bytes(b"old")
     link.symlink_to("disk/archive")
     is_encrypted = name.endswith(".age")
-    run(backup, site(tmp_path / "a").root, str(link), *["-r", key] * is_encrypted)
+    run(backup, site(tmp_path / "a").root, str(link), "-y", *["-r", key] * is_encrypted)
     assert link.is_symlink()
     assert target.read_bytes().startswith(b"age-" if is_encrypted else b"\x1f\x8b")
     assert list(target.parent.iterdir()) == [target]
@@ -330,7 +353,7 @@ def test_a_server_is_trusted_only_with_its_ca(s3, tmp_path, monkeypatch):
     os.environ["AWS_ENDPOINT_URL"] = s3.url.replace("http:", "https:")
     with pytest.raises(SextantError, match="CERTIFICATE_VERIFY_FAILED"):
         run(backup, layout.root, FOLDER)
-    (layout.root / "backup.yaml").write_text(f"{{directory: '{FOLDER}', s3: {{ca_file: ca.pem}}}}")
+    (layout.root / "backup.yaml").write_text(f"{{directory: '{FOLDER}', unencrypted: true, s3: {{ca_file: ca.pem}}}}")
     run(backup, layout.root, FOLDER)
     assert numbers(s3) == [1]
 

@@ -273,19 +273,13 @@ def test_rebuilding_from_the_state_alone_warns_of_the_volumes(tmp_path, capsys):
 
 @pytest.mark.parametrize(
     ("archive", "cause"),
-    [("a.tar.AGE", "is not encrypted"), ("s3://b/a.tar", "a local file"), ("me@host:/a.tar", "a local file")],
+    [("s3://b/a.tar", "a local file"), ("me@host:/a.tar", "a local file")],
 )
 def test_an_export_is_not_named_as_what_it_is_not(tmp_path, monkeypatch, archive, cause):
     monkeypatch.chdir(tmp_path)
     save_snapshot(cluster(tmp_path), "good")
     result = CliRunner().invoke(command, ["export", "good", archive, "--data-dir", str(tmp_path)])
     assert (result.exit_code, cause in result.output) == (2, True)
-
-
-def test_the_import_of_an_encrypted_backup_names_the_cause(tmp_path):
-    (archive := tmp_path / "backup").write_text("age-encryption.org/v1\n")
-    with pytest.raises(SnapshotError, match="is encrypted"):
-        import_snapshot(Layout(tmp_path / "data").create(), "copy", archive)
 
 
 def test_no_member_is_written_through_a_link_of_its_own_name(tmp_path):

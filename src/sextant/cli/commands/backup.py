@@ -1,8 +1,9 @@
 """``sextant backup``, ``restore`` and ``forget``: archive, restore or delete a cluster's state."""
 
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,6 +17,7 @@ from sextant.foundation._consent import require_consent
 
 if TYPE_CHECKING:
     from sextant.cluster.offsite.locations import S3Location
+    from sextant.cluster.offsite.transfer import Save
 
 _NEW_FILE = click.Path(path_type=Path, dir_okay=False)
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
@@ -30,7 +32,10 @@ _GUESSED_SUBCOMMANDS = ("list", "ls", "status", "restore", "verify", "delete", "
     "recipients",
     multiple=True,
     metavar="KEY",
-    help="Encrypt for this age or SSH public key; repeatable.",
+    help="Encrypt for this age or SSH public key; repeatable.  [default: the recipients in backup.yaml]",
+)
+@click.option(
+    "--unencrypted", is_flag=True, help="Do not encrypt, although backup.yaml has recipients or it goes to S3."
 )
 @click.option(
     "--keep", type=click.IntRange(min=1), help="In an S3 folder, keep only this many of this data directory's backups."
@@ -38,6 +43,10 @@ _GUESSED_SUBCOMMANDS = ("list", "ls", "status", "restore", "verify", "delete", "
 @click.option("--verify", is_flag=True, help="Write nothing: read all of ARCHIVE, and check its files, store and keys.")
 @click.option("-i", "--identity", type=_FILE, help="With --verify, the file with an encrypted backup's private key.")
 @click.option("--read-back", is_flag=True, hidden=True)
+@click.option(
+    "--step", is_flag=True, hidden=True, help="Internal: only write the plain archive, for a rootless caller."
+)
+@yes_option
 @data_dir_option
 def backup(
     archive: str | Path,
@@ -48,11 +57,15 @@ def backup(
     verify: bool = False,
     identity: Path | None = None,
     read_back: bool = False,
+    step: bool = False,
+    unencrypted: bool = False,
+    yes: bool = False,
 ) -> int:
     """Back up the cluster's objects, keys and persistent volume data to ARCHIVE.
 
     ARCHIVE is a file, a pipe, - for standard output, or an s3:// URL. It has only the volumes that Sextant provisioned
     on this machine. On a worker, or after 'up --store', it does not have the objects.
+    The exit code is 4 if the archive is sound but lacks something, such as a volume. Each such thing is named.
 
     \b
     Examples:
@@ -63,49 +76,78 @@ def backup(
       sextant backup s3://backups/edge1 --keep 7 --recipient age1...
     """
     from sextant.cli import offsite_backups
-    from sextant.cluster._capture import last_backup
-    from sextant.cluster.offsite import transfer
     from sextant.cluster.offsite._streaming import StreamingSave
-    from sextant.cluster.offsite.locations import ENCRYPTED_SUFFIX, s3_location, staging_directory
+    from sextant.cluster.offsite.locations import s3_location
     from sextant.cluster.supervision import backups
 
     layout, location = Layout(data_dir.absolute()), s3_location(str(archive))
-    if verify and (recipients or keep):
-        raise click.UsageError("--verify writes nothing, so it takes neither --recipient nor --keep")
+    if step:
+        return exit_codes.INCOMPLETE if backups.save(layout, Path(archive), read_back=read_back) else exit_codes.OK
+    if verify and (recipients or keep or unencrypted):
+        raise click.UsageError("--verify writes nothing, so it takes neither --recipient, --unencrypted nor --keep")
     if verify:
         return _verify(layout, location or _as_path(_FILE, archive), identity)
     if identity:
         raise click.UsageError("--identity needs --verify: a backup is encrypted with --recipient")
-    save = StreamingSave(partial(_save, layout), partial(_expected_bytes, layout))
+    if recipients and unencrypted:
+        raise click.UsageError("--recipient and --unencrypted exclude each other")
     if keep and not (location and location.is_folder):
         raise click.UsageError("--keep needs a folder in a bucket, such as s3://BUCKET/PREFIX")
     require_data(layout)
     _check_name(str(archive))
     if supervisor_pid(layout) is None:
         backups.require_stopped(layout)
-    if location:
-        offsite_backups.back_up_to_bucket(layout, save, location, recipients, keep)
-        return exit_codes.OK
-    target = _as_path(_NEW_FILE, archive).absolute()
-    is_stream = offsite_backups.is_users_stream(layout, target)
+    target = location or _as_path(_NEW_FILE, archive).absolute()
+    keys = offsite_backups.keys_for(layout, target, recipients, unencrypted=unencrypted)
+    saving = _Saving(layout)
+    streaming = StreamingSave(saving.save, partial(_expected_bytes, layout))
+    if isinstance(target, Path):
+        offsite_backups.require_consent_to_replace(target, yes=yes)
+        _write_locally(saving, streaming, target, keys, read_back=read_back)
+        offsite_backups.report_written(str(archive), target, is_encrypted=bool(keys))
+    else:
+        offsite_backups.back_up_to_bucket(layout, streaming, target, keys, keep, yes=yes)
+    return exit_codes.OK if saving.is_complete else exit_codes.INCOMPLETE
+
+
+@dataclass(slots=True)
+class _Saving:
+    """Writes the plain archive, without root in the node's user namespace, and notes whether it lacks anything."""
+
+    layout: Layout
+    is_complete: bool = False
+
+    def save(self, target: Path, *, read_back: bool = False) -> None:
+        from sextant.cluster.supervision import backups
+
+        flags = ["--step", *["--read-back"] * read_back]
+        try:
+            if backups.done_as_root(self.layout, "backup", str(target), *flags):
+                self.is_complete = True
+            else:
+                self.is_complete = not backups.save(self.layout, target, read_back=read_back)
+        except backups.IncompleteError:
+            self.is_complete = False
+
+
+def _write_locally(saving: _Saving, streaming: "Save", target: Path, keys: list[Any], *, read_back: bool) -> None:
+    from sextant.cli import offsite_backups
+    from sextant.cluster._capture import last_backup, streams
+    from sextant.cluster.offsite import transfer
+    from sextant.cluster.supervision import backups
+
+    layout, is_stream = saving.layout, streams.is_stream(target)
     if is_stream and read_back:
         raise click.UsageError("--read-back needs a regular file")
-    if recipients or target.suffix.lower() == ENCRYPTED_SUFFIX:
-        offsite_backups.back_up_encrypted(layout, save, target, recipients)
+    if keys:
+        offsite_backups.back_up_encrypted(layout, streaming, target, keys)
     elif is_stream:
         backups.require_cluster(layout)
-        transfer.write_stream(layout, save, target)
-    elif backups.done_as_root(layout, "backup", str(target), *["--read-back"] * read_back):
-        return exit_codes.OK
+        transfer.write_stream(layout, streaming, target)
     else:
-        backups.save(layout, target, read_back=read_back)
-    if is_stream:
-        if target.is_file():  # the shell has redirected the output
-            last_backup.note_files(layout, target.resolve().parent, [target.resolve().name])
-        click.echo(f"written: {target}", err=True)
-    elif target.parent != staging_directory(layout):  # else this is the rootless step of a transfer
-        click.echo(f"written: {archive}, {target.stat().st_size / 1e6:.1f} MB", err=True)
-    return exit_codes.OK
+        saving.save(target, read_back=read_back)
+    if is_stream and target.is_file():  # the shell has redirected the output
+        last_backup.note_files(layout, target.resolve().parent, [target.resolve().name])
 
 
 def _check_name(archive: str) -> None:
@@ -115,13 +157,6 @@ def _check_name(archive: str) -> None:
             f"backup has no subcommands, so '{archive}' names a new archive with the cluster's keys; "
             f"write ./{archive} if you mean that file"
         )
-
-
-def _save(layout: Layout, target: Path) -> None:
-    from sextant.cluster.supervision import backups
-
-    if not backups.done_as_root(layout, "backup", str(target)):
-        backups.save(layout, target)
 
 
 def _expected_bytes(layout: Layout) -> int:
@@ -156,7 +191,7 @@ def _verify(layout: Layout, source: "S3Location | Path", identity: Path | None) 
     objects = "a store that opens" if scan.has_objects else "no objects"
     volumes = "1 volume" if len(scan.volumes) == 1 else f"{len(scan.volumes)} volumes"
     click.echo(f"{'verified' if scan.index else 'readable'}: {source}, with {objects} and {volumes}", err=True)
-    return exit_codes.OK
+    return exit_codes.INCOMPLETE if scan.omitted else exit_codes.OK
 
 
 def _as_path(kind: click.Path, archive: str | Path) -> Path:

@@ -2,7 +2,6 @@
 
 import signal
 import sys
-from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -189,51 +188,70 @@ def delete(name: str, data_dir: Path, yes: bool = False) -> int:
 @snapshot.command()
 @click.argument("name")
 @click.argument("archive", type=click.Path(dir_okay=False, allow_dash=True))
+@click.option("--unencrypted", is_flag=True, help="Do not encrypt, although backup.yaml has recipients.")
+@click.option(
+    "--step", is_flag=True, hidden=True, help="Internal: only write the plain archive, for a rootless caller."
+)
+@yes_option
 @data_dir_option
-def export(name: str, archive: str, data_dir: Path) -> int:
+def export(
+    name: str, archive: str, data_dir: Path, *, unencrypted: bool = False, step: bool = False, yes: bool = False
+) -> int:
     """Write the snapshot NAME to ARCHIVE: a file, a pipe or -. It then holds the cluster's keys and Secrets.
+
+    It is encrypted if backup.yaml has recipients.
 
     \b
     Examples:
       sextant snapshot export seeded seeded.tar.gz
     """
-    from sextant.cli.offsite_backups import is_users_stream
+    from sextant.cli import offsite_backups
     from sextant.cluster._capture import streams
     from sextant.cluster.offsite._streaming import StreamingSave
-    from sextant.cluster.offsite.locations import ENCRYPTED_SUFFIX, is_remote
+    from sextant.cluster.offsite.locations import is_remote
     from sextant.cluster.offsite.transfer import write_stream
     from sextant.cluster.snapshots.transfer import export_snapshot
     from sextant.cluster.supervision.backups import done_as_root
 
     if is_remote(archive):
         raise click.BadParameter("export to a local file, and upload that", param_hint="ARCHIVE")
-    if archive.lower().endswith(ENCRYPTED_SUFFIX):
-        raise click.BadParameter("an export is not encrypted: choose another name, and run age", param_hint="ARCHIVE")
     layout = Layout(data_dir.absolute())
     target = streams.STDOUT if archive == "-" else Path(archive).absolute()
     _require_snapshot(layout, name)
+    if step:
+        export_snapshot(layout, name, target)
+        return exit_codes.OK
+    keys = offsite_backups.keys_for(layout, target, unencrypted=unencrypted)
+    offsite_backups.require_consent_to_replace(target, yes=yes)
 
     def write(file: Path) -> None:
-        if not done_as_root(layout, "snapshot", "export", name, str(file)):
-            _progress(f"exporting {name}")
+        if not done_as_root(layout, "snapshot", "export", "--step", name, str(file)):
             export_snapshot(layout, name, file)
-            if file.is_file():
-                click.echo(f"written: {archive}, {file.stat().st_size / 1e6:.1f} MB", err=True)
 
-    if is_users_stream(layout, target):
-        write_stream(layout, StreamingSave(write, expected_bytes=lambda: 0), target)
-        click.echo(f"written: {target}", err=True)
+    _progress(f"exporting {name}")
+    streaming = StreamingSave(write, expected_bytes=lambda: 0)
+    if keys:
+        offsite_backups.write_encrypted(layout, streaming, target, keys)
+    elif streams.is_stream(target):
+        write_stream(layout, streaming, target)
     else:
         write(target)
+    offsite_backups.report_written(archive, target, is_encrypted=bool(keys))
     return exit_codes.OK
 
 
 @snapshot.command("import")
 @click.argument("name")
 @click.argument("archive", type=click.Path(dir_okay=False, exists=True, allow_dash=True))
+@click.option(
+    "-i",
+    "--identity",
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    help="The file with the private key of an encrypted archive.",
+)
 @data_dir_option
-def import_archive(name: str, archive: str | Path, data_dir: Path) -> int:
-    """Add the exported snapshot or unencrypted backup ARCHIVE as the snapshot NAME. It may be another cluster's.
+def import_archive(name: str, archive: str | Path, data_dir: Path, identity: Path | None = None) -> int:
+    """Add the exported snapshot or backup ARCHIVE as the snapshot NAME. It may be another cluster's.
 
     ARCHIVE is a file, a pipe, or - for standard input.
 
@@ -241,8 +259,8 @@ def import_archive(name: str, archive: str | Path, data_dir: Path) -> int:
     Examples:
       sextant snapshot import seeded seeded.tar.gz && sextant snapshot restore seeded
     """
+    from sextant.cli.offsite_backups import fetched
     from sextant.cluster._capture import streams
-    from sextant.cluster.offsite.transfer import spool, staging
     from sextant.cluster.snapshots.catalog import directory_of
     from sextant.cluster.snapshots.transfer import import_snapshot
     from sextant.cluster.supervision.backups import done_as_root
@@ -251,12 +269,10 @@ def import_archive(name: str, archive: str | Path, data_dir: Path) -> int:
     directory_of(layout, name)
     layout.create()
     source = streams.STDIN if archive == "-" else Path(archive)
-    with ExitStack() as stack:
-        if streams.is_stream(source):
-            source = spool(source, stack.enter_context(staging(layout)))
-        if not done_as_root(layout, "snapshot", "import", name, str(source.absolute())):
+    with fetched(layout, source, identity) as file:
+        if not done_as_root(layout, "snapshot", "import", name, str(file.absolute())):
             _progress(f"importing {name}")
-            import_snapshot(layout, name, source)
+            import_snapshot(layout, name, file)
             click.echo(f"imported: {name}", err=True)
     return exit_codes.OK
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.foundation._reporting import report_warning
-from sextant.foundation.files import write_atomic
+from sextant.foundation.files import write_atomic, write_if_changed
 
 
 def warn_of_inconsistent(volumes: list[str]) -> None:
@@ -31,12 +31,35 @@ def note_inconsistent(layout: Layout, volumes: list[str], lacking: Iterable[str]
         _note(layout).unlink()
 
 
-def noted_inconsistency(layout: Layout) -> str:
+def note_omitted(layout: Layout, omitted: list[str]) -> None:
+    """Keep what the latest backup has left out, for ``status``. A full disk does not fail the backup for that."""
     try:
-        return _note(layout).read_text(errors="replace")
+        if omitted:
+            write_if_changed(_omissions(layout), os.fsencode(f"the last backup lacks {'; '.join(omitted)}"))
+        elif _omissions(layout).exists():
+            _omissions(layout).unlink()
+    except OSError as error:
+        report_warning(f"'sextant status' will not say what the backup lacks: {error}")
+
+
+def noted_inconsistency(layout: Layout) -> str:
+    return _read(_note(layout))
+
+
+def noted_omissions(layout: Layout) -> str:
+    return _read(_omissions(layout))
+
+
+def _read(note: Path) -> str:
+    try:
+        return note.read_text(errors="replace")
     except FileNotFoundError:
         return ""
 
 
 def _note(layout: Layout) -> Path:
     return layout.run / "last-backup-warning"
+
+
+def _omissions(layout: Layout) -> Path:
+    return layout.run / "last-backup-omissions"

@@ -24,7 +24,6 @@ from sextant.foundation import _presence
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path
 from sextant.store.disk.wal import holds_store
-from sextant.store.engine import KeyValue
 from sextant.store.migration_marker import migrated_to
 
 ATTEMPTS = 3
@@ -63,7 +62,7 @@ class Outcome:
     inconsistent: list[str] = field(default_factory=list)
     withdrawn: list[int] = field(default_factory=list)
     containers: dict[str, str] = field(default_factory=dict)
-    encrypted: list[KeyValue] = field(default_factory=list)
+    needs: stores.Needs = field(default_factory=stores.Needs)
 
 
 def capture(request: Request, sink: Sink) -> Outcome:
@@ -176,7 +175,7 @@ class _Capture:
         self._sink.add_tree(self._store, "store")
         if holds_store(self._store) and not migrated_to(self._store):
             subject = f"the store in {self._request.layout.store}"
-            self._outcome.encrypted = stores.require_sound(self._disposable_store(), subject)
+            self._outcome.needs = stores.require_sound(self._disposable_store(), subject)
             self._outcome.has_objects = True
 
     def _disposable_store(self) -> Path:

@@ -28,13 +28,13 @@ from sextant.cluster._capture.index import (
     decode_index,
     forget_members,
 )
+from sextant.cluster._capture.left_out_volumes import left_out_volumes
 from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, VERSION, Manifest, parse_manifest
 from sextant.cluster._capture.tar_trees import is_volume
 from sextant.cluster._keys import essentials
 from sextant.cluster._keys.encrypted_objects import lacking_keys
 from sextant.foundation.config import ConfigError
 from sextant.store.disk.wal import holds_store
-from sextant.store.engine import KeyValue
 from sextant.store.migration_marker import MARKER
 
 _DECOMPRESSORS: dict[bytes, Any] = {b"\x1f\x8b": igzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
@@ -192,19 +192,20 @@ def verify(file: io.BufferedReader, archive: Path, scratch: Path | None = None) 
         scan.has_objects = holds_store(store) and not (store / MARKER).exists()
         if not scan.has_objects and scan.index and scan.index.has_objects:
             raise BackupError(f"{archive} is damaged: its store is empty")
-        encrypted = stores.require_sound(store, f"the store in {archive}") if scan.has_objects else []
+        needs = stores.require_sound(store, f"the store in {archive}") if scan.has_objects else stores.Needs()
         try:
-            _find_lacking(scan, excerpt, encrypted)
+            _find_lacking(scan, excerpt, needs)
         except (ConfigError, msgspec.DecodeError) as error:
             cause = str(error).replace(f"{directory}/excerpt/", "")
             raise BackupError(f"the settings in {archive} are damaged: {cause}") from error
     return scan
 
 
-def _find_lacking(scan: Scan, excerpt: Excerpt, encrypted: list[KeyValue]) -> None:
+def _find_lacking(scan: Scan, excerpt: Excerpt, needs: stores.Needs) -> None:
     saved = excerpt.as_data_directory()
     for loss in essentials.losses(saved):
         (scan.lacking if loss.essential.is_required else scan.omitted).append(str(loss))
-    scan.lacking += [*excerpt.outside_links(), *unusable_keys(saved), *lacking_keys(saved, encrypted)]
+    scan.lacking += [*excerpt.outside_links(), *unusable_keys(saved), *lacking_keys(saved, needs.encrypted)]
+    scan.omitted += left_out_volumes(saved, needs.volumes, scan.volumes)
     if scan.index:
-        scan.omitted += [what for what in scan.index.omitted if what not in scan.lacking]
+        scan.omitted += [what for what in scan.index.omitted if what not in (*scan.lacking, *scan.omitted)]

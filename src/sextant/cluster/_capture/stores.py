@@ -1,9 +1,11 @@
 """Telling the embedded store's files from others, and checking that a copy of them opens."""
 
 import contextlib
+from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 
 from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._capture.left_out_volumes import VOLUME_KEYS
 from sextant.cluster._keys.encrypted_objects import encrypted_among
 from sextant.store.disk.segment import OLDER_STORE
 from sextant.store.disk.wal import FileOptions
@@ -16,19 +18,28 @@ from sextant.store.recovery import boot
 _READ_AT_START = ("[0-9]*.log", "mark", f"{OLDER_STORE}*")
 
 
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """The objects that are of no use by themselves: the encrypted ones need keys, and PersistentVolumes their data."""
+
+    encrypted: list[KeyValue] = field(default_factory=list)
+    volumes: list[KeyValue] = field(default_factory=list)
+
+
 def is_read_at_start(name: str) -> bool:
     """Whether the store reads the file of this name in its directory."""
     return any(map(PurePath(name).match, _READ_AT_START))
 
 
-def require_sound(copy: Path, subject: str) -> list[KeyValue]:
-    """Read every row of the store in ``copy``, which that changes, and return the objects that are encrypted.
+def require_sound(copy: Path, subject: str) -> Needs:
+    """Read every row of the store in ``copy``, which that changes, and return what its objects need.
 
     Raises ``BackupError``, naming ``subject``.
     """
     try:
         with contextlib.closing(FileLog(copy, FileOptions(allow_network_file_system=True))) as log:
-            return encrypted_among(boot(log, HistoryLimits())[0].current.values())
+            pairs = boot(log, HistoryLimits())[0].current.values()
+            return Needs(encrypted_among(pairs), [pair for pair in pairs if pair.key.startswith(VOLUME_KEYS)])
     except DiskFullError as error:
         raise BackupError(f"{subject} cannot be checked: {error}") from error
     except StoreError as error:

@@ -20,21 +20,31 @@ def encrypted_among(pairs: Iterable[KeyValue]) -> list[KeyValue]:
 
 def lacking_keys(layout: Layout, encrypted: list[KeyValue]) -> list[str]:
     """Describe each key that one of these objects needs and ``encryption.yaml`` lacks. Raises if that is invalid."""
-    file = layout.root / ENCRYPTION
-    entries = read_encryption_config(file).resources if encrypted and _presence.exists(file) else []
-    ciphers = [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
+    ciphers = _ciphers(layout) if encrypted else []
     examples: dict[str, str] = {}
     for pair in encrypted:
-        if not any(_opens(cipher, pair) for cipher in ciphers):
+        if _opened(ciphers, pair) is None:
             name = pair.value.partition(b":v1:")[2].partition(b":")[0]
             examples.setdefault(name.decode(errors="replace"), pair.key.decode(errors="replace"))
     return [f"the key {name!r} of {ENCRYPTION}, which {example!r} needs" for name, example in examples.items()]
 
 
-def _opens(cipher: Cipher, pair: KeyValue) -> bool:
-    if not pair.value.startswith(cipher.prefix):
-        return False
-    return cipher.open(pair.value.removeprefix(cipher.prefix), pair.key) is not None
+def decrypted(layout: Layout, pair: KeyValue) -> bytes:
+    """Return a stored value in the clear, or as it is if no key opens it."""
+    opened = _opened(_ciphers(layout), pair) if pair.value.startswith(ENCRYPTED) else None
+    return pair.value if opened is None else opened
+
+
+def _ciphers(layout: Layout) -> list[Cipher]:
+    file = layout.root / ENCRYPTION
+    entries = read_encryption_config(file).resources if _presence.has_settings(file) else []
+    return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
+
+
+def _opened(ciphers: list[Cipher], pair: KeyValue) -> bytes | None:
+    fitting = (cipher for cipher in ciphers if pair.value.startswith(cipher.prefix))
+    values = (cipher.open(pair.value.removeprefix(cipher.prefix), pair.key) for cipher in fitting)
+    return next((value for value in values if value is not None), None)
 
 
 def missing_configuration(layout: Layout) -> str:
@@ -46,7 +56,7 @@ def missing_configuration(layout: Layout) -> str:
 
 async def require_configuration(layout: Layout, store: Backend) -> None:
     """Raise if ``encryption.yaml`` has gone while Secrets need it. New Secrets would be stored unencrypted."""
-    if _presence.exists(layout.root / ENCRYPTION):
+    if _presence.has_settings(layout.root / ENCRYPTION):
         return
     start = _SECRETS
     while page := (await store.range(RangeRequest(start, _SECRETS_END, limit=_PAGE))).kvs:

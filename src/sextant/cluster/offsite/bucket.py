@@ -105,6 +105,11 @@ class S3Client:
                 for item in page.get("Contents", ())
             )
 
+    def has(self, location: S3Location) -> bool:
+        """Whether an object exists. It lists the folder, since credentials for backups need not allow reading."""
+        folder = S3Location(location.bucket, location.key.removesuffix(location.name))
+        return any(item.location == location for item in self.stored(folder))
+
     def delete(self, location: S3Location) -> None:
         """Delete an object, or warn. A failure would have the backup repeated, and the bucket fill all the sooner."""
         with _or_warn(f"delete {location}"):
@@ -131,8 +136,7 @@ class S3Client:
         """Use a conditional write. Some servers ignore or refuse the condition, so look for the object first."""
         from botocore.exceptions import ClientError
 
-        folder = S3Location(location.bucket, location.key.removesuffix(location.name))
-        if any(item.location == location for item in self.stored(folder)):
+        if self.has(location):
             return False
         try:
             complete(IfNoneMatch="*")

@@ -6,7 +6,6 @@ from pathlib import Path
 from sextant.cluster._capture.copying import require_room
 from sextant.cluster._capture.extracting import drop_linked_volumes, unpacked_bytes
 from sextant.cluster.layout import Layout
-from sextant.cluster.offsite.encryption import is_encrypted
 from sextant.cluster.snapshots import catalog
 from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.snapshot_lock import locked
@@ -34,8 +33,6 @@ def export_snapshot(layout: Layout, name: str, archive: Path) -> None:
 def import_snapshot(layout: Layout, name: str, archive: Path) -> None:
     """Make an exported snapshot or a backup the snapshot ``name``. The data directory need not have a cluster."""
     catalog.directory_of(layout, name)
-    if is_encrypted(archive):
-        raise catalog.SnapshotError(f"{archive} is encrypted: 'age --decrypt' it first, or use 'sextant restore'")
     with locked(layout), catalog.creating(layout, name) as target, archives.reading(archive) as (tar, manifest):
         require_room(target, sum(map(unpacked_bytes, tar)), catalog.eviction_floor(layout, target))
         if manifest.origin != str(layout.root):

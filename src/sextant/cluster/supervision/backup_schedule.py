@@ -28,7 +28,7 @@ from sextant.cluster.offsite.locations import (
     s3_location,
 )
 from sextant.cluster.supervision.disk_floor import least_free_bytes
-from sextant.foundation import _fstab, _presence
+from sextant.foundation import _fstab, _presence, exit_codes
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError, read_mapping
@@ -67,7 +67,8 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The backup schedule in ``backup.yaml``.
 
     ``directory`` is an ``s3://`` URL, or a path that is resolved against the data directory. With ``recipients``,
-    archives are encrypted for those public keys. The archives of the series in ``adopt`` count as this cluster's.
+    every archive of the cluster is encrypted for those public keys. A bucket needs them, unless ``unencrypted`` is set.
+    The archives of the series in ``adopt`` count as this cluster's.
     """
 
     directory: str = "backups"
@@ -75,6 +76,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keep: Annotated[int, msgspec.Meta(ge=1)] = 7
     timeout: str = "6h"
     recipients: tuple[str, ...] = ()
+    unencrypted: bool = False
     s3: S3Settings | None = None
     adopt: tuple[Annotated[str, msgspec.Meta(pattern="^sextant-[0-9a-f]{8}$")], ...] = ()
 
@@ -89,11 +91,21 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise ValueError("the section s3 needs a directory such as s3://BUCKET/PREFIX")
         if os.path.expanduser(self.directory).startswith(("~", "$")):  # noqa: PTH111 - leaves an unknown user as it is
             raise ValueError(f"the directory {self.directory} begins with a variable or an unknown user: write it out")
+        if self.recipients and self.unencrypted:
+            raise ValueError("recipients and unencrypted exclude each other")
         require_public_keys(self.recipients)
 
     @property
     def s3_folder(self) -> S3Location | None:
         return s3_location(self.directory)
+
+    def require_protected(self) -> None:
+        """Raise if the cluster's keys would go to a bucket unencrypted, and the user has not chosen that."""
+        if self.s3_folder and not (self.recipients or self.unencrypted):
+            raise ConfigError(
+                f"{self.s3_folder} would get the cluster's keys unencrypted: "
+                f"list recipients in {FILE_NAME}, or set 'unencrypted: true' there"
+            )
 
 
 def read_schedule(layout: Layout) -> Schedule | None:
@@ -103,7 +115,7 @@ def read_schedule(layout: Layout) -> Schedule | None:
         ConfigError: it is invalid.
 
     """
-    if not _presence.exists(file := layout.root / FILE_NAME):
+    if not _presence.has_settings(file := layout.root / FILE_NAME):
         return None
     try:
         return msgspec.convert(read_mapping(file), Schedule)
@@ -138,6 +150,7 @@ def backup_problem(layout: Layout) -> str:
     try:
         if (schedule := read_schedule(layout)) is None:
             return ""
+        schedule.require_protected()
         for setting, extra in ((schedule.s3_folder, "aws"), (schedule.recipients, "age")):
             if setting and (lack := missing_extra(extra)):
                 return f"no backups are taken: {FILE_NAME} {lack}"
@@ -150,7 +163,7 @@ def backup_problem(layout: Layout) -> str:
 
 def backup_metrics(layout: Layout) -> list[str]:
     """Return the schedule's metrics as exposition lines; none without ``backup.yaml``. An invalid one is a failure."""
-    if not _presence.exists(layout.root / FILE_NAME):
+    if not os.path.lexists(layout.root / FILE_NAME):
         return []
     has_failed = bool(backup_problem(layout))
     lines = family("sextant_backup_last_attempt_failed", "gauge", "Whether scheduled backups fail.", int(has_failed))
@@ -373,7 +386,7 @@ async def _run_backup(layout: Layout, arguments: tuple[str, ...], floors: dict[P
             process.kill()
         ended.cancel()
     said = ended.result()[1].decode(errors="replace").strip()
-    if process.returncode:
+    if process.returncode not in (exit_codes.OK, exit_codes.INCOMPLETE):  # ``status`` says what the backup lacks
         raise SextantError(
             said.rpartition("\nerror: ")[2].removeprefix("error: ") or f"it ended with code {process.returncode}"
         )

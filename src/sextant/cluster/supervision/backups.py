@@ -21,18 +21,19 @@ import msgspec
 from sextant.cluster import live_backup
 from sextant.cluster._capture import last_backup, streams
 from sextant.cluster._capture.completeness import unusable_keys, warn_of_losses
-from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent, warn_of_omitted
+from sextant.cluster._capture.consistency import note_inconsistent, note_omitted, warn_of_inconsistent, warn_of_omitted
 from sextant.cluster._capture.copying import SPARE_BYTES
 from sextant.cluster._capture.disks import DiskWatch, require_present, require_targets, volume_places
 from sextant.cluster._capture.extracting import drop_linked_volumes, require_no_data_at, require_room_for
 from sextant.cluster._capture.index import Index
+from sextant.cluster._capture.left_out_volumes import left_out_volumes
 from sextant.cluster._capture.links import unsaved_targets
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
 from sextant.cluster._capture.named_files import named_files
 from sextant.cluster._capture.procedure import STAGING, Request, capture
 from sextant.cluster._capture.sinks import ArchiveSink
 from sextant.cluster._keys.encrypted_objects import lacking_keys, missing_configuration
-from sextant.cluster._keys.essentials import ENCRYPTION
+from sextant.cluster._keys.essentials import ENCRYPTION, losses
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.alertmanager import LAST_VALID
 from sextant.cluster.defaults.config_files import relocate_telemetry
@@ -52,6 +53,7 @@ from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
+from sextant.foundation import _presence, exit_codes
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._inventory import Inventory, is_empty
 from sextant.foundation._links import followed
@@ -129,6 +131,10 @@ def _of_further_nodes(layout: Layout, *names: str) -> list[str]:
     return [str(node.layout.root.relative_to(layout.root) / name) for node in stored_nodes(layout) for name in names]
 
 
+class IncompleteError(BackupError):
+    """The backup that ``done_as_root`` ran is written, and has said what it lacks."""
+
+
 class _Journal(msgspec.Struct):
     """The paths that a restore creates or replaces, so that a retry can delete exactly those."""
 
@@ -155,8 +161,8 @@ def require_stopped(layout: Layout) -> None:
         raise BackupError(f"the cluster in {layout.root} runs: stop it with '{to_type('down', layout=layout)}' first")
 
 
-def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
-    """Back up the cluster's state (the ``KEPT`` paths) to a tar archive.
+def save(layout: Layout, archive: Path, *, read_back: bool = False) -> list[str]:
+    """Back up the cluster's state (the ``KEPT`` paths) to a tar archive, and return what that lacks, in words.
 
     It is written atomically, and only its owner can read it. With ``read_back``, it gets its name only once verified.
     """
@@ -171,12 +177,13 @@ def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
     # a running cluster's backup has a lock of its own, which does not hold up snapshots
     lock = nullcontext() if is_running else locked(layout)
     with lock, _opened(layout, archive) as file:
-        write_archive(layout, file, compress=archives.is_compressed(archive))
+        omitted = write_archive(layout, file, compress=archives.is_compressed(archive))
         if read_back:
             with _scratch(layout, is_running=is_running) as scratch:
                 verify_written(file, archive, scratch)
     if is_file:
         last_backup.note_files(layout, target.parent, [target.name])
+    return omitted
 
 
 def _opened(layout: Layout, archive: Path) -> AbstractContextManager[IO[bytes]]:
@@ -188,8 +195,8 @@ def _opened(layout: Layout, archive: Path) -> AbstractContextManager[IO[bytes]]:
     return os.fdopen(descriptor, "wb")
 
 
-def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
-    """Write a backup to ``file``, which need not be seekable; with ``compress``, as gzip."""
+def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> list[str]:
+    """Write a backup to ``file``, which need not be seekable; with ``compress``, as gzip. Return what it lacks."""
     require_cluster(layout)
     if is_on_outside_etcd(layout):
         report_warning("the objects are in etcd, not in this backup: use 'sextant store snapshot save'")
@@ -211,15 +218,18 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
         outcome = capture(
             Request(layout, paths, is_running, store, scratch, staging, floor), ArchiveSink(tar, left_out)
         )
-        if outcome.encrypted and not (layout.root / ENCRYPTION).exists():
+        if outcome.needs.encrypted and not _presence.has_settings(layout.root / ENCRYPTION):
             raise BackupError(missing_configuration(layout))
-        lacking = lacking_keys(layout, outcome.encrypted)
+        lacking = lacking_keys(layout, outcome.needs.encrypted)
+        volumes = left_out_volumes(layout, outcome.needs.volumes, outcome.volumes)
         tar.index = Index(outcome.has_objects, outcome.volumes, outcome.inconsistent, outcome.withdrawn)
-        tar.index.omitted = [*omitted, *lacking]
+        tar.index.omitted = [*omitted, *volumes, *lacking]
     warn_of_losses(layout)
-    warn_of_omitted(lacking)
+    warn_of_omitted([*volumes, *lacking])
     warn_of_inconsistent(outcome.inconsistent)
     note_inconsistent(layout, outcome.inconsistent, lacking)
+    note_omitted(layout, [*omitted, *volumes])
+    return [*tar.index.omitted, *map(str, losses(layout))]
 
 
 def _destination_of(layout: Layout, file: IO[bytes]) -> os.stat_result | None:
@@ -524,8 +534,10 @@ def done_as_root(layout: Layout, *words: str) -> bool:
     finally:
         if supervisor_pid(layout) is None and not has_running_pods(layout):  # else the node lives in these namespaces
             os.kill(keeper, signal.SIGKILL)
-    if done.returncode:
+    if done.returncode not in (exit_codes.OK, exit_codes.INCOMPLETE):
         raise BackupError(done.stderr.strip().removeprefix("error: "))
     if done.stderr:
         report_progress(done.stderr.removesuffix("\n"))
+    if done.returncode == exit_codes.INCOMPLETE:
+        raise IncompleteError("the backup is incomplete")
     return True
