@@ -1,8 +1,10 @@
 """``sextant compose``, ``dev`` and ``image build`` build with the engine's BuildKit, with and without root."""
 
+import contextlib
 import json
 import os
 import re
+import secrets
 import subprocess
 import sys
 import tempfile
@@ -12,7 +14,7 @@ from unittest import mock
 import pytest
 
 from tests.support.clusters import Result, needs_node
-from tests.support.docker.buildkit import buildkit_engine, project
+from tests.support.docker.buildkit import buildkit_engine, project, succeeds
 from tests.support.docker.dockerfiles.comparison import facts_from
 from tests.support.docker.engines import MIRROR, Engine, serving
 from tests.support.docker.images import IMAGE
@@ -134,15 +136,109 @@ def test_a_step_gets_the_machines_settings_and_the_image_does_not(engine):
     assert sextant(engine, engine.cluster.root, "image ls") == names
 
 
+def reached(
+    engine: Engine, builder: str, line: str, urls: dict[str, str], flag: str = "", **variables: str
+) -> set[str]:
+    """Build with the command ``line``, and return the names of the ``urls`` that a step has read."""
+    script = "; ".join(
+        f"timeout 3 wget -Y off -qO- {url} >/dev/null && echo reached-$((1))-{name}" for name, url in urls.items()
+    )
+    hosts = {"extra_hosts": ["machine=host-gateway"]}
+    folder = compose_project(
+        engine, f"FROM {IMAGE}\nRUN {flag} {script}; echo probed-$((1)) {secrets.token_hex(4)}", hosts
+    )
+    progress = sextant(engine, folder, line, SEXTANT_BUILDER=builder, **variables)
+    assert "probed-1" in progress
+    return set(re.findall(r"reached-1-(\w+)", progress))
+
+
+@pytest.fixture
+def servers(engine):
+    """Run a database and a mirror on the machine's loopback, and return their URLs and that of a public server."""
+    with contextlib.ExitStack() as stack:
+        for port in (15432, 14873):
+            server = [sys.executable, "-u", "-m", "http.server", "--bind=127.0.0.1", "--directory=/usr/bin", str(port)]
+            log = engine.cluster.root / f"{port}.log"
+            stack.enter_context(serving([*engine.cluster.prefix, *server], log, "Serving"))
+        yield {
+            "database": "http://127.0.0.1:15432/true",
+            "mirror": "http://localhost:14873/true",
+            "router": "http://10.0.2.2:15432/true",
+            "outside": f"http://{MIRROR}/v2/",
+            "gateway": f"http://machine:{MIRROR.partition(':')[2]}/v2/",
+        }
+
+
+@pytest.mark.ci
 @needs_peer("buildah")
-def test_a_step_reaches_the_machines_loopback_without_raw_sockets(engine):
-    url = f"http://127.0.0.1:{MIRROR.partition(':')[2]}/v2/"
-    dockerfile = f"FROM {IMAGE}\nRUN wget -qO /answer {url} && grep CapEff /proc/self/status >/caps"
-    files, progress = built_files(engine, project(engine, dockerfile))
+@pytest.mark.parametrize("builder", ["buildkit", "buildah"])
+def test_a_step_reaches_only_the_configured_servers_of_loopback(engine, servers, builder):
+    mirror = {"PIP_INDEX_URL": "http://localhost:14873/simple"}
+    assert reached(engine, builder, "compose --strict build", servers, **mirror) == {"mirror", "outside", "gateway"}
+    assert reached(engine, builder, "image build -t made --load", servers) == {"outside"}
+    typed = "image build -t made --load --build-arg=http_proxy=127.0.0.1:14873"
+    assert reached(engine, builder, typed, servers) == {"mirror", "outside"}
+
+
+@needs_peer("buildah")
+@pytest.mark.parametrize("builder", ["buildkit", "buildah"])
+def test_a_step_reaches_nothing_of_the_cluster(engine, builder):
+    urls = {"collector": "10.88.0.1:10250", "service": "10.96.0.1:443"}
+    script = "; ".join(f"timeout 3 nc {url.replace(':', ' ')} -e true && exit 1" for url in urls.values())
+    folder = project(engine, f"FROM {IMAGE}\nRUN {script}; grep CapEff /proc/self/status >/caps")
+    files, _ = built_files(engine, folder, SEXTANT_BUILDER=builder)
     capabilities = int(re.search("[0-9a-f]{16}", files["/caps"])[0], 16)
-    assert not capabilities >> CAP_NET_RAW & 1
-    assert files["/answer"].endswith("b'{}'")
-    assert ("building with buildah: without root" in progress) == (engine.cluster.root.owner() != "root")
+    assert builder == "buildkit" or not capabilities >> CAP_NET_RAW & 1
+
+
+@needs_peer("buildah")
+@pytest.mark.parametrize("builder", ["", "buildah"])
+def test_the_hosts_network_needs_an_approval(engine, servers, builder):
+    for dockerfile, build in [("RUN --network=host true", {}), ("RUN true", {"network": "host"})]:
+        folder = compose_project(engine, f"FROM {IMAGE}\n{dockerfile}", build)
+        for line in ("compose build", "dev --once"):
+            result = attempt(engine, folder, line, SEXTANT_BUILDER=builder)
+            assert result.code
+            assert "approval of the host's network" in result.out + result.err
+    assert "database" in reached(engine, builder, "compose --yes build", servers, "--network=host")
+    assert "database" in reached(engine, builder, "image build -t made --load --network=host", servers)
+    fetch = f"wget -qO- {servers['database']} >/dev/null"
+    folder = compose_project(engine, f"FROM {IMAGE}\nRUN --network=host {fetch}\nRUN ! {fetch}")
+    sextant(engine, folder, "compose --yes build", SEXTANT_BUILDER=builder)
+
+
+@needs_peer("buildah")
+@pytest.mark.parametrize("builder", ["buildkit", "buildah"])
+def test_a_base_images_trigger_does_not_get_the_hosts_network(engine, builder):
+    base = project(engine, f"FROM {IMAGE}\nONBUILD RUN --network=host true")
+    sextant(engine, base, "image build -t with-trigger --load", SEXTANT_BUILDER=builder)
+    result = attempt(
+        engine, project(engine, "FROM with-trigger"), "image build -t made --load", SEXTANT_BUILDER=builder
+    )
+    assert result.code
+    assert "asks for the host's network, which the build is not granted" in result.err
+
+
+@needs_peer("buildah")
+def test_dockers_classic_builder_does_not_reach_loopback(engine, servers):
+    script = f"wget -qO- {servers['outside']} && ! wget -qO- http://127.0.0.1:{MIRROR.partition(':')[2]}/v2/"
+    script += f" && ! wget -qO- {servers['database']}"
+    succeeds(engine, "build .", project(engine, f"FROM {IMAGE}\nRUN {script}"), DOCKER_BUILDKIT="0")
+    on_host = project(engine, f"FROM {IMAGE}\nRUN ip link show sextant0")
+    succeeds(engine, "build --network=host .", on_host, DOCKER_BUILDKIT="0")
+
+
+@needs_peer("buildah")
+def test_buildah_fails_if_a_step_cannot_get_its_own_network(engine):
+    programs = project(engine, "", slirp4netns="#!/bin/sh\necho 'open(/dev/net/tun): denied' >&2; exit 1")
+    (programs / "slirp4netns").chmod(0o755)
+    folder = project(engine, f"FROM {IMAGE}\nRUN echo ran-$((1))")
+    variables = [f"PATH={programs}:{os.environ['PATH']}", "SEXTANT_BUILDER=buildah"]
+    build = ["image", "build", "-t", "made", "--load", f"--data-dir={engine.cluster.data_dir}", str(folder)]
+    result = engine.cluster.run(["env", *variables, sys.executable, "-m", "sextant", *build])
+    assert result.code
+    assert "cannot give RUN a network of its own, as slirp4netns has failed: open(/dev/net/tun)" in result.err
+    assert "ran-1" not in result.err
 
 
 def test_a_base_image_that_the_node_lacks_is_pulled_once_and_is_not_left_there(engine):
@@ -241,18 +337,6 @@ def test_buildah_builds_such_a_step_without_a_network(engine):
     dockerfile = f"FROM {IMAGE}\nRUN --network=host test $(ip -o link | wc -l) = 1"
     folder = compose_project(engine, dockerfile, {"network": "none"})
     assert "note: building with buildah: BuildKit refuses RUN" in sextant(engine, folder, "compose --yes build")
-
-
-def test_a_step_reaches_a_server_on_loopback_that_only_a_file_names(engine):
-    dockerfile = f"FROM {IMAGE}\nCOPY url /\nRUN wget -O /fetched $(cat /url)"
-    folder = project(engine, dockerfile, url="http://127.0.0.1:4873/url")
-    server = [sys.executable, "-u", "-m", "http.server", "--bind=127.0.0.1", f"--directory={folder}", "4873"]
-    with serving([*engine.cluster.prefix, *server], engine.cluster.root / "index.log", "Serving"):
-        chosen = attempt(engine, folder, "image build -t made --load", SEXTANT_BUILDER="buildkit")
-        progress = sextant(engine, folder, "image build -t made --load")
-    is_rootless = engine.cluster.root.owner() != "root"
-    assert bool(chosen.code) == ("set SEXTANT_BUILDER=buildah" in chosen.err) == is_rootless
-    assert ("note: building with buildah" in progress) == is_rootless
 
 
 def test_buildah_builds_if_the_front_end_cannot_be_pulled(engine):

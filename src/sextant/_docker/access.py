@@ -44,6 +44,8 @@ class Builder(NamedTuple):
     reason: str = ""
     may_pull: bool = False
     """Whether a request that is no probe would try to get BuildKit for the first time."""
+    gateway: str = ""
+    """The address at which BuildKit's steps reach the machine."""
 
 
 def client_environment(socket: Path, inherited: Mapping[str, str], *, is_classic: bool) -> dict[str, str]:
@@ -61,7 +63,7 @@ async def find_builder(socket: Path, *, is_probe: bool = False) -> Builder:
         return Builder(False, reason="the cluster runs a release of Sextant without BuildKit")
     if answer["Name"] != "buildkit":
         return Builder(False, reason=answer["Reason"], may_pull=answer.get("MayPull", False))
-    return Builder(True, answer["Version"], answer["Client"], answer["Address"])
+    return Builder(True, answer["Version"], answer["Client"], answer["Address"], gateway=answer.get("Gateway", ""))
 
 
 async def call_engine(socket: Path, method: str, path: str, **query: object) -> Any:

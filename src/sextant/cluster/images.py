@@ -155,6 +155,8 @@ def open_build_cache(layout: Layout, access: Access, progress: Progress) -> Buil
             access, cluster_route=lambda: asyncio.to_thread(control_planes_of, layout, layout.kubeconfig, own_ports)
         )
     cache = BuildCache(layout.build_cache, layout.runtime, access, progress)
+    if settings is not None and settings.node:
+        cache.closed_ranges = (settings.cluster_cidr, settings.pod_cidr, settings.service_cidr)
     cache.find_buildkit = partial(_find_buildkit, layout, progress)
     return cache
 
@@ -176,4 +178,9 @@ async def _find_buildkit(layout: Layout, progress: Progress, is_needed: bool) ->
         return str(error)
     if not builder.is_buildkit:
         return builder.reason.partition(". To build with buildah")[0]
-    return BuildKit(builder.client, builder.address, has_machines_network=lock_holder(layout.keeper_lock) is None)
+    return BuildKit(
+        builder.client,
+        builder.address,
+        has_machines_network=lock_holder(layout.keeper_lock) is None,
+        gateway=builder.gateway,
+    )

@@ -138,7 +138,7 @@ async def test_the_classic_api_obeys_both_ignore_files(tmp_path, monkeypatch, ge
     lines = []
     monkeypatch.setattr(worker, "build_dockerfile", build)
     monkeypatch.setattr(worker, "_show", lines.append)
-    job = SimpleNamespace(archive=archive, dockerfile="Dockerfile", build_args={}, target="")
+    job = SimpleNamespace(archive=archive, dockerfile="Dockerfile", build_args={}, target="", network_options=[])
     with pytest.raises(InterruptedError):
         await worker._build(job, BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print))
     assert sum("the client has already left out what .dockerignore lists" in line.lower() for line in lines) == warnings

@@ -6,6 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant.images.building import dockerfile_builders as builders
+from sextant.images.building._request import Request
+from sextant.images.building._secrets import NO_SECRETS
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.steps import BuildError
@@ -91,11 +93,11 @@ async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarn
         raise BuildError(next(work.rglob("Dockerfile")).read_text())
 
     monkeypatch.setattr(builders, "run_step", show_dockerfile)
-    builder = builders._Buildah(
-        BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print), with_logins=False
-    )
+    dockerfile = Dockerfile(context / "Dockerfile", text="FROM scratch\nRUN yarn\n")
+    request = Request(dockerfile, context, work, NO_SECRETS, (), with_logins=False)
+    builder = builders._Buildah(request, BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print), {})
     with pytest.raises(BuildError) as shown:
-        await builder.build(Dockerfile(context / "Dockerfile", text="FROM scratch\nRUN yarn\n"), context, work)
+        await builder.build()
     text = str(shown.value)
     assert "COREPACK_NPM_REGISTRY" in text
     assert ("YARN_NPM_REGISTRY_SERVER" in text) == is_overridden

@@ -37,7 +37,8 @@ async def describe_builder(call: Call) -> Reply:
     except NoBuildKitError as error:
         return json_reply({"Name": "buildah", "Reason": str(error), "MayPull": engine.buildkit_programs.may_pull})
     address = f"unix://{engine.daemon.socket.with_name('buildkit.sock')}"
-    return json_reply({"Name": "buildkit", "Version": found.version, "Client": found.client, "Address": address})
+    answer = {"Name": "buildkit", "Version": found.version, "Client": found.client, "Address": address}
+    return json_reply(answer | {"Gateway": engine.networks.steps.gateway})
 
 
 @ROUTES.on("POST", "/grpc")

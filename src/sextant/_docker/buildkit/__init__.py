@@ -9,8 +9,9 @@ No client talks to ``buildkitd`` itself::
 
 ``programs`` finds ``buildkitd``, ``settings`` configures it, ``process`` runs it once, ``leftovers`` cleans up after
 it, and ``service`` decides when it runs. The ``relay`` passes all calls on unchanged, except for those that start a
-build: ``exports`` brings the result to the node, ``policy`` has the base images checked, and ``shared_keys`` keeps
-contexts apart. ``upgrades``, ``builds`` and ``cache`` serve the routes of the Engine API.
+build: ``exports`` brings the result to the node, ``policy`` has the base images checked, ``shared_keys`` keeps
+contexts apart, and ``network_options`` says what steps reach of the machine. ``upgrades``, ``builds`` and ``cache``
+serve the routes of the Engine API.
 """
 
 REPOSITORY = "moby/buildkit"

@@ -8,7 +8,7 @@ from functools import partial
 
 from google.protobuf.message import DecodeError
 
-from sextant._docker.buildkit import cni, exports, policy
+from sextant._docker.buildkit import cni, exports, network_options, policy
 from sextant._docker.buildkit.protocol import CONTROL, MESSAGE_BYTES, MESSAGES, Message, encode
 from sextant._docker.buildkit.runtime import Runtime
 from sextant._docker.buildkit.service import BuildKit
@@ -61,12 +61,14 @@ class Relay:
         """Run a ``SolveRequest`` under the cluster's image policies, and add its images to the node."""
         daemon = self.buildkit.daemon
         self._shared_keys.take_from(request)
+        network = self.buildkit.network
+        servers = network_options.take_loopback_servers(request)
         staged = self._exports[request.ref] = exports.stage_exports(request)
         if len(self._exports) > _REMEMBERED_BUILDS:
             del self._exports[next(iter(self._exports))]
         async with self.buildkit.connection() as channel, aclosing(Runtime(daemon)) as runtime:
             try:
-                async with policy.guarding(daemon, channel, request):
+                async with policy.guarding(daemon, channel, request), network.loopback.forwarding(servers):
                     reply = await channel.unary(f"{CONTROL}/Solve", encode(request), metadata=metadata)
                 response = MESSAGES["SolveResponse"].FromString(reply)
                 await exports.complete(self._catalog, runtime, staged, response)

@@ -13,6 +13,7 @@ from sextant._docker.daemon import Daemon
 from sextant._docker.networks import ipam
 from sextant._docker.networks.bridges import Bridges, delete_link, set_default_route
 from sextant._docker.networks.catalog import Catalog
+from sextant._docker.networks.step_loopback import StepLoopback
 from sextant._docker.store.service import ContainerStore
 from sextant.foundation.netns import run_inside
 from sextant.node.dns import message as dns
@@ -20,6 +21,7 @@ from sextant.node.dns.forward import DNS_PORT, Forwarder
 from sextant.node.dns.resolvconf import read_resolv_conf, upstream_resolvers
 from sextant.node.dns.server import DNSServer
 from sextant.node.dns.zone import Zone
+from sextant.node.net._machine_network import MachineNetwork
 from sextant.runtime.monitor.namespaces import raise_loopback
 from sextant.runtime.net.bridge import veth_name
 
@@ -29,7 +31,10 @@ logger = logging.getLogger("sextant.docker")
 class StepNetworks:
     """The endpoints of the network namespaces in which steps run. None outlasts the node's process."""
 
-    def __init__(self, daemon: Daemon, store: ContainerStore, catalog: Catalog, bridges: Bridges) -> None:
+    def __init__(
+        self, daemon: Daemon, store: ContainerStore, catalog: Catalog, bridges: Bridges, machine: MachineNetwork
+    ) -> None:
+        self.loopback = StepLoopback(daemon.context.host, machine)
         self._daemon = daemon
         self._store = store
         self._catalog = catalog
@@ -74,8 +79,10 @@ class StepNetworks:
         await self._bridges.plug(network, endpoint, netns)
         await asyncio.to_thread(run_inside, netns, raise_loopback)
         await asyncio.to_thread(set_default_route, netns, self.gateway)
+        await self.loopback.add(key, netns)
 
     async def detach(self, key: str) -> None:
+        await self.loopback.remove(key)
         if endpoint := self._endpoints.pop(key, None):  # the link is gone at once, but the call then waits for long
             self._daemon.spawn(delete_link(veth_name(endpoint.id)), "delete a veth pair")
 

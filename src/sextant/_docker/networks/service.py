@@ -46,7 +46,7 @@ class Networks:
         self._bridges = Bridges(cluster, daemon.context.config.network.mtu, self._pod_network)
         self.catalog = Catalog(daemon, store, self._bridges, machine)
         self._ports = ports.Ports(daemon, store, self._bridges, machine)
-        self.steps = StepNetworks(daemon, store, self.catalog, self._bridges)
+        self.steps = StepNetworks(daemon, store, self.catalog, self._bridges, machine)
         self._sandboxes = Sandboxes(daemon, store, self.catalog, self._bridges, self._ports, self.steps)
         self._unreported: set[str] = set()
         """The IDs of the sandboxes whose new address is not yet their pod's, so that no network policy knows it."""

@@ -28,6 +28,7 @@ from sextant._project.trust.build_grants import granted_ssh, may_use_logins, wit
 from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building._network import NetworkGrants, asks_for_host_network
 from sextant.images.building.builder import build_image, extend_image, is_output
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import FILE_NAMES, Dockerfile, find_dockerfile
@@ -192,6 +193,7 @@ async def seek_approvals(
     """Ask now what the source's build would ask."""
     if source.kind is BuildKind.DOCKERFILE:
         await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
+        await _granted_network(source, parse_dockerfile(source, options, sandbox.boundary), options, sandbox)
     elif source.kind is BuildKind.GENERATED:
         generated = await asyncio.to_thread(generated_dockerfile, source, options)
         await may_use_logins(generated.text, sandbox, cache)
@@ -255,6 +257,17 @@ def _roots(sandbox: BuildSandbox | None) -> tuple[Path, ...]:
     return (sandbox.boundary.root, *sandbox.boundary.allowed) if sandbox else ()
 
 
+async def _granted_network(
+    source: Source, dockerfile: Dockerfile, options: BuildOptions, sandbox: BuildSandbox | None
+) -> NetworkGrants:
+    """Return what a build may reach of this machine, or raise if it asks for the host's network without approval."""
+    is_on_host = asks_for_host_network(dockerfile, source.builder_options)
+    if is_on_host and sandbox and not await sandbox.approver.permits("reach all servers of this machine"):
+        remedy = "answer at a terminal, or add --yes"
+        raise DevError(f"{source.name} is not built, for lack of an approval of the host's network: {remedy}")
+    return NetworkGrants(is_on_host, options.build_args)
+
+
 async def _build_dockerfile(
     source: Source,
     dockerfile: Dockerfile,
@@ -265,13 +278,20 @@ async def _build_dockerfile(
 ) -> tuple[LocalImage, Destinations]:
     path = _dockerfile_of(source)
     ssh = await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
+    network = await _granted_network(source, dockerfile, options, sandbox)
     cache = cache.with_options(source.builder_options)
     if source.pulls_bases:
         await cache.pull_anew([name for name in dockerfile.images() if name not in source.substitutes])
     with work_directory() as keys:
         secrets = replace(source.secrets, ssh=with_copied_keys(ssh, sandbox.boundary, Path(keys)) if sandbox else ssh)
         image = await build_dockerfile(
-            dockerfile, source.directory, cache, secrets=secrets, roots=_roots(sandbox), state=ascii(files)
+            dockerfile,
+            source.directory,
+            cache,
+            secrets=secrets,
+            roots=_roots(sandbox),
+            state=ascii(files),
+            network=network,
         )
     if await has_triggers(dockerfile, cache):
         return image, lambda _: None
@@ -307,6 +327,7 @@ async def _build_generated(
             with_logins=with_logins,
             roots=_roots(sandbox),
             state=ascii(files),
+            network=NetworkGrants(build_args=options.build_args),
         )
     except BuildError as error:
         facts = filter(None, [generated.substitution, "'sextant dev --print-dockerfile' shows the Dockerfile"])

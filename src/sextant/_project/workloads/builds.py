@@ -5,7 +5,6 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from sextant._docker.model.hosts import HOST_GATEWAY
 from sextant._project.compose_file.loading import Model
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import Boundary
@@ -74,14 +73,14 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
 
 
 def _take_builder_options(service: Service) -> Iterator[str]:
-    """Yield options that all builders have. Under ``dev``, which builds at each edit, only isolation is honoured."""
+    """Yield options that all builders have. Under ``dev``, which builds at each edit, only the network is honoured."""
     network = service.unread["build"].get("network")
-    if network == "none":
+    if network in ("none", "host"):
         yield f"--network={service.take('build.network')}"
+    elif network == "default":
+        service.take("build.network")
     if not service.is_exact:
         return
-    if network in ("default", "host") and service.take("build.network") == "host":
-        yield "--network=host"
     if service.take("build.no_cache"):
         yield "--no-cache"
     if size := service.take("build.shm_size"):
@@ -90,7 +89,7 @@ def _take_builder_options(service: Service) -> Iterator[str]:
         yield f"--label={name}={value}"
     for entry in service.take("build.extra_hosts", ()):
         name, _, address = entry.partition("=")
-        yield f"--add-host={name}:{'127.0.0.1' if address == HOST_GATEWAY else address}"
+        yield f"--add-host={name}:{address}"
     service.take("build.tags")  # the image gets its names once it is built
 
 

@@ -289,7 +289,10 @@ spec:
     - name: build
       workingDir: $(workspaces.source.path)
       securityContext: {appArmorProfile: {type: Localhost, localhostProfile: sextant-builder}}
-      env: [{name: BUILDAH_ISOLATION, value: chroot}, {name: STORAGE_DRIVER, value: overlay}]
+      env:
+        - {name: BUILDAH_ISOLATION, value: chroot}
+        - {name: STORAGE_DRIVER, value: overlay}
+        - {name: SEXTANT_BUILD_NETWORK, value: host}  # which is the pod's
       volumeMounts:
         - {name: nothing, mountPath: /tekton/creds, readOnly: true}
         - {name: nothing, mountPath: /tekton/home, readOnly: true}
@@ -324,7 +327,10 @@ spec:
       image: TOOLS
       workingDir: $(workspaces.source.path)
       securityContext: {privileged: true}
-      env: [{name: BUILDAH_ISOLATION, value: chroot}, {name: STORAGE_DRIVER, value: overlay}]
+      env:
+        - {name: BUILDAH_ISOLATION, value: chroot}
+        - {name: STORAGE_DRIVER, value: overlay}
+        - {name: SEXTANT_BUILD_NETWORK, value: host}  # which is the pod's
       args: [$(params.image), $(params.directory), "$(params.options[*])"]
       script: |
         image="$1" directory="$2"

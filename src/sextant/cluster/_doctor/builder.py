@@ -8,7 +8,7 @@ from sextant.cluster.layout import Layout
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation.programs import find_program
 
-_REMEDY = "put buildkitd and buildctl on the cluster's PATH, or install buildah"
+_REMEDY = "put buildkitd and buildctl on the cluster's PATH, or install buildah and slirp4netns"
 
 
 def check_builder(layout: Layout) -> list[Finding]:
@@ -23,4 +23,7 @@ def check_builder(layout: Layout) -> list[Finding]:
         return [Finding("builder", True, f"BuildKit {builder.version}")]
     has_buildah = bool(find_program("buildah"))
     value = f"{'buildah' if has_buildah else 'none yet'}: {builder.reason}"
-    return [Finding("builder", has_buildah, value, f"{_REMEDY}: {install_hint('buildah')}", is_optional=True)]
+    can_build = has_buildah and bool(find_program("slirp4netns"))
+    return [
+        Finding("builder", can_build, value, f"{_REMEDY}: {install_hint('buildah', 'slirp4netns')}", is_optional=True)
+    ]

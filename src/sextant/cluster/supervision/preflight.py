@@ -28,8 +28,8 @@ from sextant.foundation.programs import find_program
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
 EXAMPLE_PROGRAMS = {"busybox": "busybox-static"}
 """The programs, with their packages, that the examples' images are built from."""
-BUILD_PROGRAMS = {"buildah": "buildah"}
-"""The Dockerfile builder and its package."""
+BUILD_PROGRAMS = {"buildah": "buildah", "slirp4netns": "slirp4netns"}
+"""The Dockerfile builder and the network of its steps, with their packages."""
 _COMPANIONS = {"buildah": "?exact-name(netavark)"}
 """What a package only recommends but cannot work without, as an apt pattern, which may match nothing."""
 _DYNAMIC_LOADER = re.compile(rb"/ld[-.\w]*\.so")

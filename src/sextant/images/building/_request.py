@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.images.building._network import NO_GRANTS, NetworkGrants
 from sextant.images.building._secrets import BuildSecrets
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.steps import BuildError
@@ -22,6 +23,7 @@ class Request:
     secrets: BuildSecrets
     roots: Sequence[Path]
     with_logins: bool
+    network: NetworkGrants = NO_GRANTS
 
     @property
     def ignore_file(self) -> Path:
@@ -41,6 +43,8 @@ class BuildKit(NamedTuple):
     address: str
     has_machines_network: bool
     """Whether the node's network is the machine's, as it is with root."""
+    gateway: str = ""
+    """The address that ``host-gateway`` stands for."""
 
 
 class StepError(BuildError):

@@ -1,11 +1,11 @@
 """Makes a ``RUN`` of buildah like one of BuildKit, by acting before the OCI runtime's ``create`` and ``delete``.
 
-    python3 -I -S _step_hook.py NOTES CACHES create|delete RUNTIME_ARGUMENTS...
+    python3 -I -S _step_hook.py NOTES CACHES NETWORK create|delete RUNTIME_ARGUMENTS...
 
 Before ``create``, it takes ``HOSTNAME`` out of the step's environment, and notes the mount points that the runtime is
 about to make. Before ``delete``, when the step's processes have ended, it removes those that are still empty. The text
 of the Dockerfile stays as it is, so the steps that buildah has cached stay valid. CACHES is empty, or a folder for the
-files of cache mounts.
+files of cache mounts. NETWORK is empty, or the settings of a network namespace that each step gets.
 """
 
 import contextlib
@@ -19,9 +19,10 @@ from typing import Any
 
 _OF_THE_KERNEL = ("/dev", "/proc", "/sys")
 _MAX_LINKS = 40
+_SLIRP_RESOLVER = b"10.0.2.3"
 
 
-def before_create(bundle: Path, notes: Path, caches: str) -> None:
+def before_create(bundle: Path, notes: Path, caches: str, network: str) -> None:
     file = bundle / "config.json"
     spec = json.loads(file.read_bytes())
     process = spec["process"]
@@ -29,6 +30,8 @@ def before_create(bundle: Path, notes: Path, caches: str) -> None:
     root = bundle / spec["root"]["path"]
     if caches:
         _hide_locks(spec["mounts"], Path(caches))
+    if network:
+        _isolate(spec, json.loads(Path(network).read_bytes()))
     missing: set[str] = set()
     for mount in spec["mounts"]:
         target = _resolve(root, mount["destination"])
@@ -36,6 +39,33 @@ def before_create(bundle: Path, notes: Path, caches: str) -> None:
             missing.update(str(path) for path in (target, *target.parents) if not os.path.lexists(f"{root}{path}"))
     notes.write_text(json.dumps({"root": str(root), "missing": sorted(missing, reverse=True)}))
     file.write_text(json.dumps(spec))
+
+
+def _isolate(spec: dict[str, Any], settings: dict[str, Any]) -> None:
+    """Give a step a network namespace and the hook that connects it, unless it has none or is granted the host's."""
+    namespaces = spec["linux"].setdefault("namespaces", [])
+    marks = [mount for mount in spec["mounts"] if mount["destination"] == settings["host_mark"]]
+    for mark in marks:
+        spec["mounts"].remove(mark)
+    if marks or any(namespace["type"] == "network" for namespace in namespaces):
+        return
+    namespaces.append({"type": "network"})
+    spec.setdefault("hooks", {}).setdefault("createRuntime", []).append(settings["hook"])
+    for capabilities in (spec["process"].get("capabilities") or {}).values():  # raw packets would ignore the routes
+        if capabilities and "CAP_NET_RAW" in capabilities:
+            capabilities.remove("CAP_NET_RAW")
+    for mount in spec["mounts"]:
+        if mount["destination"] == "/etc/resolv.conf":
+            _use_slirps_resolver(mount, Path(settings["resolv_conf"]))
+
+
+def _use_slirps_resolver(mount: dict[str, Any], file: Path) -> None:
+    """Mount a copy of the machine's resolv.conf whose name server, which may be on loopback, is slirp4netns."""
+    lines = Path(mount["source"]).read_bytes().splitlines(keepends=True)
+    kept = [line for line in lines if not line.lstrip().startswith(b"nameserver")]
+    file.write_bytes(b"".join([b"nameserver " + _SLIRP_RESOLVER + b"\n", *kept]))
+    file.chmod(0o644)
+    mount["source"] = str(file)
 
 
 def before_delete(notes: Path) -> None:
@@ -97,9 +127,9 @@ def _folder_like(model: Path, folder: Path) -> Path:
     return folder
 
 
-def main(notes: str, caches: str, verb: str, *arguments: str) -> None:
+def main(notes: str, caches: str, network: str, verb: str, *arguments: str) -> None:
     if verb == "create":
-        before_create(Path(arguments[arguments.index("--bundle") + 1]), Path(notes), caches)
+        before_create(Path(arguments[arguments.index("--bundle") + 1]), Path(notes), caches, network)
     else:
         before_delete(Path(notes))
 

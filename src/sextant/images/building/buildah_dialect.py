@@ -11,7 +11,7 @@ import posixpath
 import re
 import shlex
 import stat
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -22,6 +22,7 @@ from sextant.images.building._arguments import with_buildkits_variables
 from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
 from sextant.images.building._features import USE_BUILDKIT
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
+from sextant.images.building._network import host_network_refusal
 from sextant.images.building._references import rewrite_references
 from sextant.images.building._run_settings import compiler_caches, context_id
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_variables
@@ -71,7 +72,10 @@ class BuildahDialect:
         base_has: Callable[[str, str], bool] = lambda _image, _path: False,
         needs_copy: bool = False,
         is_occupied: Callable[[int, str], bool] = lambda _line, _path: False,
+        host_step_flags: Sequence[str] | None = (),
     ) -> None:
+        self._host_step_flags = host_step_flags
+        """What stands for ``RUN --network=host``; None if the build is not granted that."""
         self._is_occupied = is_occupied
         self._secrets, self._base_has = secrets, base_has
         self._needs_copy, self._needs_link = needs_copy, False
@@ -158,10 +162,7 @@ class BuildahDialect:
         return replace(instruction, flags=tuple(flags))
 
     def _on_builds_network(self, flags: list[str], scope: Scope, line: int) -> list[str]:
-        """Drop a ``RUN``'s ``--network`` unless it is ``none``, as buildah would let it out of an isolated build.
-
-        Any other build has the host's network anyway.
-        """
+        """Replace a ``RUN``'s ``--network`` unless it is ``none``, as buildah would let it out of an isolated build."""
         kept = []
         for flag in flags:
             name, _, mode = evaluate(flag, scope.variables).partition("=")
@@ -169,7 +170,11 @@ class BuildahDialect:
                 kept.append(flag)
             elif mode == "none":
                 kept.append("--network=none")
-            elif mode not in ("default", "host"):
+            elif mode == "host":
+                if self._host_step_flags is None:
+                    raise host_network_refusal(f"{self._path}:{line}" if line else f"a base image of {self._path}")
+                kept += self._host_step_flags
+            elif mode != "default":
                 raise InvalidArgumentError(
                     f"{self._path}:{line}: invalid network mode {mode!r} (valid values: default, host, none)"
                 )

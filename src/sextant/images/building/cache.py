@@ -64,6 +64,8 @@ class BuildCache:
         """Further options of ``buildah build``, which override the usual ones."""
         self.builder_options: Sequence[str] = ()
         """The same for whichever builder runs."""
+        self.closed_ranges: Sequence[str] = ()
+        """The addresses of the cluster's pods and Services, which buildah's steps must not reach."""
         self.find_buildkit: FindBuildKit = _no_engine
         self._renewed: dict[str, LocalImage] = {}
 

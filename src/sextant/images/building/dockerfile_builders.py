@@ -25,11 +25,13 @@ from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
-from sextant.images.building._buildkit.build import NO_LOOPBACK, BuildKitBuild
+from sextant.images.building._buildah_network import BuildahNetwork
+from sextant.images.building._buildkit.build import BuildKitBuild
 from sextant.images.building._context_copy import copy_sources
 from sextant.images.building._features import USE_BUILDKIT, unsupported_use
 from sextant.images.building._handover import Handover
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, OccupiedTargets, layers_have
+from sextant.images.building._network import NO_GRANTS, NetworkGrants, asks_for_host_network, host_network_refusal
 from sextant.images.building._request import IGNORE_FILE, BuildKit, Request, StepError
 from sextant.images.building._run_settings import RUN_BUNDLE, machine_settings
 from sextant.images.building._runtime import runtime_options
@@ -134,6 +136,7 @@ async def build_dockerfile(
     secrets: BuildSecrets = NO_SECRETS,
     roots: Sequence[Path] = (),
     state: str = "",
+    network: NetworkGrants = NO_GRANTS,
 ) -> LocalImage:
     """Build a Dockerfile for the host's platform and store the image in the cache.
 
@@ -141,9 +144,11 @@ async def build_dockerfile(
     ``with_logins`` lets ``RUN`` use this machine's logins for its package mirrors. ``roots`` are the folders of
     an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that,
     and the other builders a copy of any. ``state`` is a text that changes with the context's files. With one, the
-    last image is kept if nothing but the builder has changed.
+    last image is kept if nothing but the builder has changed. ``network`` says what steps may reach of this machine.
     """
     dockerfile.require_contexts()
+    if asks_for_host_network(dockerfile, cache.builder_options) and not network.has_host:
+        raise host_network_refusal(str(dockerfile.path))
     program, buildkit = await _find_builders(dockerfile, cache)
     if isinstance(buildkit, str):
         _require_program(dockerfile, program, buildkit)
@@ -157,7 +162,7 @@ async def build_dockerfile(
             (work / IGNORE_FILE).write_text("\n".join(ignored), errors="surrogateescape")
         elif ignore_file := find_ignore_file(context, dockerfile.path):
             (work / IGNORE_FILE).write_bytes(as_utf8(ignore_file.read_bytes()))
-        request = Request(dockerfile, context, work, secrets, roots, with_logins)
+        request = Request(dockerfile, context, work, secrets, roots, with_logins, network)
         if isinstance(buildkit, BuildKit) or program == "buildah":
             return await _build_on_own_bases(request, program, buildkit, cache, state)
         return await _build_with_engine(
@@ -202,8 +207,7 @@ async def _build_on_own_bases(
     if may_keep and (image := handover.unchanged_of_buildkit()):
         cache.progress(_KEPT.format("BuildKit"))
         return image
-    buildah = _Buildah(cache, with_logins=request.with_logins, secrets=request.secrets, images=bases)
-    image = await buildah.build(dockerfile, request.context, request.work, needs_copy=request.is_below_a_root)
+    image = await _Buildah(request, cache, bases).build()
     handover.note(image, is_buildkits=False)
     return image
 
@@ -223,9 +227,6 @@ async def _try_buildkit(build: BuildKitBuild, progress: Progress, *, may_leave: 
         if obstacle and may_leave:
             progress(f"note: building with buildah: {obstacle}")
             return None
-        if obstacle == NO_LOOPBACK:
-            remedy = f"if the step needs a server there, install buildah and set {BUILDER_VARIABLE}=buildah"
-            raise StepError(f"{error}; {obstacle}: {remedy}", error.output) from error
         raise
 
 
@@ -295,16 +296,11 @@ class _StepNumbering:
 
 class _Buildah:
     def __init__(
-        self,
-        cache: BuildCache,
-        *,
-        with_logins: bool,
-        secrets: BuildSecrets = NO_SECRETS,
-        images: Mapping[str, LocalImage] | None = None,
-        may_unpack: bool = True,
+        self, request: Request, cache: BuildCache, images: Mapping[str, LocalImage], *, may_unpack: bool = True
     ) -> None:
-        self._cache, self._with_logins, self._secrets = cache, with_logins, secrets
-        self._images = images or {}
+        self._request = request
+        self._cache, self._with_logins, self._secrets = cache, request.with_logins, request.secrets
+        self._images = images
         self._may_unpack = may_unpack
         self._diff_ids: dict[str, Sequence[str]] = {}
         self._bases: dict[str, JSONObject] = {}
@@ -325,11 +321,8 @@ class _Buildah:
         known = set(cache.content.digests())
         silent = cache.reporting_to(lambda _line: None)
         silent.buildah_options = [f"--runtime={find_program('false')}"]
-        buildah = cls(silent, with_logins=request.with_logins, secrets=request.secrets, images=bases, may_unpack=False)
         try:
-            image = await buildah.build(
-                request.dockerfile, request.context, request.work, needs_copy=request.is_below_a_root
-            )
+            image = await cls(request, silent, bases, may_unpack=False).build()
         except BuildError, InvalidArgumentError:  # a step is not cached, or is not for buildah
             return None
         return image if image.top.digest in known else None
@@ -354,7 +347,8 @@ class _Buildah:
             await run_step("creating buildah's storage", [*self._command, "images"], env=self._env)
             self._command = buildah_command(self._cache.root)
 
-    async def build(self, dockerfile: Dockerfile, context: Path, work: Path, *, needs_copy: bool = False) -> LocalImage:
+    async def build(self) -> LocalImage:
+        dockerfile, work = self._request.dockerfile, self._request.work
         if lack := unsupported_use(dockerfile, await asyncio.to_thread(_version_of, self._command[0])):
             raise BuildError(f"{lack}: rewrite that line, get a newer buildah, or {USE_BUILDKIT}")
         async with self._cache.making("storage", "buildah's storage"):
@@ -365,13 +359,12 @@ class _Buildah:
         dockerfile = dockerfile.with_triggers({name: _first_steps(base) for name, base in self._bases.items()})
         while True:
             with work_directory(work) as attempt:
-                if image := await self._attempt(dockerfile, context, Path(attempt), image_ids, needs_copy=needs_copy):
+                if image := await self._attempt(dockerfile, Path(attempt), image_ids):
                     return image
 
-    async def _attempt(
-        self, dockerfile: Dockerfile, context: Path, work: Path, image_ids: dict[str, str], *, needs_copy: bool
-    ) -> LocalImage | None:
+    async def _attempt(self, dockerfile: Dockerfile, work: Path, image_ids: dict[str, str]) -> LocalImage | None:
         """Build once. Return None if buildah has deleted the target of a mount, which the next attempt keeps."""
+        context, network = self._request.context, BuildahNetwork(self._request, self._cache, work)
         ignore = DockerIgnore.load(context, ignore_file := work.parent / IGNORE_FILE)
         targets = OccupiedTargets(self._home / "storage", dockerfile)
         version = await asyncio.to_thread(_version_of, self._command[0])
@@ -386,8 +379,9 @@ class _Buildah:
             image_ids=image_ids,
             secrets=self._secrets,
             base_has=self._base_has,
-            needs_copy=needs_copy,
+            needs_copy=self._request.is_below_a_root,
             is_occupied=targets.has,
+            host_step_flags=network.host_step_flags,
         )
         for warning in sorted(dialect.warnings):
             self._cache.progress(f"warning: {warning}")
@@ -395,12 +389,14 @@ class _Buildah:
         is_joined = len(variables) > 1 and version >= (1, 28)  # older ones allow one name in an ARG
         text = dialect.dockerfile.for_buildah(image_ids, variables, is_joined=is_joined)
         (work / "Dockerfile").write_text(text, errors="surrogateescape")
-        # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
-        options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
+        # Docker's format keeps SHELL and HEALTHCHECK.
+        options += ["--layers", "--force-rm", "--format=docker", "--pull=never", *dialect.options]
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
-        options += runtime_options(work, self._home / "tmp/cache-files" if dialect.shows_lock_files else None)
-        options += [*self._cache.builder_options, *self._cache.buildah_options]
+        caches = self._home / "tmp/cache-files" if dialect.shows_lock_files else None
+        isolation = await asyncio.to_thread(network.write_settings) if _may_run(dockerfile) else None
+        options += runtime_options(work, caches, isolation)
+        options += [*await asyncio.to_thread(network.builder_options), *self._cache.buildah_options]
         options += [f"--ignorefile={ignore_file}"] if _presence.exists(ignore_file) else []
         options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]
         may_delete = version < KEEPS_MOUNT_TARGETS and "--mount=" in text
@@ -422,6 +418,7 @@ class _Buildah:
             try:
                 await self._run_until_built(f"building {dockerfile.path}", command, work, added, as_written, targets)
             except BuildError:
+                network.raise_problem()
                 if may_delete and await self._has_deleted(targets, adapted):
                     return None
                 raise
@@ -575,6 +572,11 @@ class _Buildah:
         image = LocalImage(content, Descriptor.of(OCI_MANIFEST, data))
         self._cache.remember_layers(image)
         return image
+
+
+def _may_run(dockerfile: Dockerfile) -> bool:
+    """Whether a Dockerfile that includes its base images' triggers may start a process."""
+    return any(step.keyword in ("RUN", "ONBUILD") for stage in dockerfile.stages for step in stage.instructions)
 
 
 def _first_steps(base: JSONObject) -> list[str]:

@@ -34,7 +34,7 @@ from sextant.images.registry.storage import Storage
 from sextant.images.registry.uploads import IDLE_SECONDS, Uploads
 from sextant.images.registry.users import Users
 from sextant.wire._tolerance import redirecting_unclean_paths
-from sextant.wire.egress import LIMITED_PODS_ADDRESS, OPEN_REGISTRY_HEADER
+from sextant.wire.egress import BUILD_STEPS_ADDRESS, LIMITED_PODS_ADDRESS, OPEN_REGISTRY_HEADER
 from sextant.wire.http.host_guard import HostGuard
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import health_page
@@ -223,13 +223,18 @@ class RegistryServer:
         try:
             user = await self._identify(request)
             self._check_allowed(request)
-            response = await self._dependencies.answer(request, user) or await self._api.answer(request, user)
+            response = await self._dependencies.answer(request, user) or await self._answer_for_images(request, user)
         except ProtocolError as refusal:
             response = refusal.response
         response.headers.extend(_ALWAYS)
         if request.path == "/v2/" and self._unlimited_because:
             response.headers.append((OPEN_REGISTRY_HEADER, " ".join(self._unlimited_because)))
         return response
+
+    async def _answer_for_images(self, request: Request, user: str) -> Response:
+        if _comes_from(request, BUILD_STEPS_ADDRESS):
+            raise ProtocolError(403, "DENIED", "the steps of a build may use this registry only as a package mirror")
+        return await self._api.answer(request, user)
 
     async def _identify(self, request: Request) -> str:
         if self._users is None:
@@ -251,13 +256,16 @@ class RegistryServer:
             return
         if self._config.read_only:
             raise ProtocolError(405, "UNSUPPORTED", "this registry is read-only")
-        is_limited = LIMITED_PODS_ADDRESS in re.split(r"[]:]", request.peer.address)  # also [::ffff:ADDRESS]:PORT
-        if "tls" in self._unlimited_because and is_limited:
+        if "tls" in self._unlimited_because and _comes_from(request, LIMITED_PODS_ADDRESS):
             remedy = "start the registry without TLS, or with --htpasswd"
             raise ProtocolError(403, "DENIED", f"the node cannot limit this pod's pushes through TLS: {remedy}")
         is_upload = unquote(request.path).rpartition("/")[0].endswith("/blobs/uploads")
         if request.method == "DELETE" and not (self._config.allow_delete or is_upload):
             raise ProtocolError(405, "UNSUPPORTED", "deleting is off: start the registry with --allow-delete")
+
+
+def _comes_from(request: Request, address: str) -> bool:
+    return address in re.split(r"[]:]", request.peer.address)  # also [::ffff:ADDRESS]:PORT
 
 
 def _is_disk_short(directory: str) -> bool:

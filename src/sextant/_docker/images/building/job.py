@@ -10,6 +10,8 @@ class Job(msgspec.Struct):
     target: str
     build_args: dict[str, str]
     buildah_options: list[str]
+    network_options: list[str]
+    closed_ranges: list[str]
     reuses_steps: bool
     archive: str = ""
     cache: str = ""

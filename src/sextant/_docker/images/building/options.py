@@ -58,7 +58,7 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
     options += [f"--shm-size={given['shmsize']}"] if "shmsize" in enabled else []
     for limit in decode(given.get("ulimits", "").encode(), list[_Ulimit]):
         options.append(f"--ulimit={limit.name}={limit.soft}:{limit.hard}")
-    options += _network_options(given.get("networkmode", ""), extra_hosts)
+    node = catalog.daemon.node
     arguments = decode(given.get("buildargs", "").encode(), dict[str, str | None])
     sources = decode(given.get("cachefrom", "").encode(), list[str])
     # As in Docker, naming sources of the cache turns off the local one, unless an image of those is here.
@@ -68,6 +68,8 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
         target=given.get("target", ""),
         build_args={name: value for name, value in arguments.items() if value is not None},
         buildah_options=options,
+        network_options=list(_network_options(given.get("networkmode", ""), extra_hosts)),
+        closed_ranges=[cidr for cidr in (node.cluster_cidr, node.pod_cidr, node.network.service_cidr) if cidr],
         reuses_steps=has_cache and "nocache" not in enabled,
     )
     tags = list(dict.fromkeys(parse_tag(tag) for tag in query.get("t", ()) if tag))
@@ -75,14 +77,13 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
 
 
 def _network_options(mode: str, extra_hosts: list[str]) -> Iterator[str]:
-    """``RUN`` has the node's network, or none."""
-    if mode == "none":
-        yield "--network=none"
-    elif mode not in ("", "default", "bridge", "host"):
+    """``RUN`` has a network of its own, the node's, or none."""
+    if mode in ("host", "none"):
+        yield f"--network={mode}"
+    elif mode not in ("", "default", "bridge"):
         raise InvalidParameterError(
             f"the build option networkmode={mode} is not supported by Sextant: use host or none"
         )
     hosts.validate({"ExtraHosts": extra_hosts})
     for entry in extra_hosts:
-        name, _, address = entry.partition(":")
-        yield f"--add-host={name}:{'127.0.0.1' if address == hosts.HOST_GATEWAY else address}"
+        yield f"--add-host={entry}"

@@ -17,6 +17,7 @@ from sextant._docker.images.building.transcript import Transcript
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import first_of
 from sextant.foundation.trees import remove_tree
+from sextant.images.building._network import HOST_NETWORK, NetworkGrants
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile
@@ -52,6 +53,8 @@ class _EngineCache(BuildCache):
         super().__init__(Path(job.cache), Path(job.runtime), Access(), _show)
         self.reuses_steps = job.reuses_steps
         self.buildah_options = job.buildah_options
+        self.builder_options = job.network_options
+        self.closed_ranges = job.closed_ranges
         self._node_content = ContentStore(Path(job.runtime) / "content")
         self._answers = answers
 
@@ -72,6 +75,7 @@ async def _build(job: Job, cache: BuildCache) -> None:
     dockerfile = Dockerfile(Path(job.dockerfile), job.build_args, job.target, text=text)
     transcript = Transcript(dockerfile)
     cache.progress = lambda line: _show(transcript.reword(line))
+    grants = NetworkGrants(has_host=HOST_NETWORK in job.network_options)
     # Cache mounts belong to a context's path, so the builds of one Dockerfile take turns at the same.
     identity = hashlib.sha256(ascii([text, job.target, job.build_args]).encode()).hexdigest()[:16]
     context = cache.root / f"{WORK_PREFIX}{identity}"
@@ -80,7 +84,7 @@ async def _build(job: Job, cache: BuildCache) -> None:
             remove_tree(context, ignore_errors=True)
             unpacked.rename(context)
             try:
-                image = await build_dockerfile(dockerfile, context, cache, ignored)
+                image = await build_dockerfile(dockerfile, context, cache, ignored, network=grants)
             finally:
                 remove_tree(context)
         _send(image=image.top.digest, parent=dockerfile.base_image())

@@ -96,6 +96,13 @@ def _words(_context: click.Context, _option: click.Parameter, text: str) -> tupl
 @click.option(
     "--ssh", multiple=True, metavar="ID[=PATH]", help="An SSH agent or key for RUN --mount=type=ssh; repeatable."
 )
+@click.option(
+    "--network",
+    type=click.Choice(["default", "host", "none"]),
+    default="default",
+    envvar="SEXTANT_BUILD_NETWORK",
+    help="The network of RUN. By default a step has one of its own, without this machine's loopback.",
+)
 @click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
 @click.option("--base", metavar="NAME", help="Override the recipe's base image.")
 @click.option(
@@ -181,12 +188,14 @@ async def _built(
     output: Path | None = None,
     secrets: dict[str, bytes] | None = None,
     ssh: tuple[str, ...] = (),
+    network: str = "default",
 ) -> AsyncIterator["LocalImage"]:
     """Build the image that the options of ``sextant image build`` describe, and yield it.
 
     Its blobs are valid until the context exits.
     """
     from sextant.cluster.images import open_build_cache
+    from sextant.images.building._network import NetworkGrants
     from sextant.images.building._secrets import BuildSecrets
     from sextant.images.building.builder import build_image
     from sextant.images.building.dockerfile_builders import build_dockerfile
@@ -194,7 +203,7 @@ async def _built(
     from sextant.images.building.recipe import dockerfile_of, load_recipe
 
     cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
-    is_for_dockerfile = bool(build_args or target or contexts or secrets or ssh)
+    is_for_dockerfile = bool(build_args or target or contexts or secrets or ssh) or network == "none"
     if python_sources:
         from sextant._project.builds.building import BuildOptions, build_artifact
         from sextant._project.sources.project import BuildKind, Source
@@ -217,12 +226,15 @@ async def _built(
         given = BuildSecrets(secrets or {}, _parse_ssh(ssh) if ssh else {})
         context = recipe if recipe.is_dir() else recipe.parent
         ignored = rules_without(output, context, dockerfile) if output else None
+        grants = NetworkGrants(network == "host", build_args)
+        cache.builder_options = [] if network == "default" else [f"--network={network}"]
         async with cache.locked(is_shared=True):
-            yield await build_dockerfile(parsed, context, cache, ignored, secrets=given)
+            yield await build_dockerfile(parsed, context, cache, ignored, secrets=given, network=grants)
         return
     if is_for_dockerfile:
         raise click.UsageError(
-            "--build-arg, --build-context, --secret, --ssh and --target are for Dockerfiles: name one with --file"
+            "--build-arg, --build-context, --network=none, --secret, --ssh and --target are for Dockerfiles: "
+            "name one with --file"
         )
     wanted, directory = load_recipe(recipe)
     wanted.base = base or wanted.base

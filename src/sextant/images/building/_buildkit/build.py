@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +12,16 @@ from sextant.foundation import _presence
 from sextant.images.building._buildkit.adaptation import Adaptation, context_name
 from sextant.images.building._buildkit.transcript import Transcript
 from sextant.images.building._context_copy import copy_sources
+from sextant.images.building._network import (
+    HOST_GATEWAY,
+    HOST_NETWORK,
+    LOOPBACK_OPTION,
+    NO_NETWORK,
+    asks_for_host_network,
+    has_host_step,
+    host_network_refusal,
+    loopback_servers,
+)
 from sextant.images.building._request import BuildKit, Request, StepError
 from sextant.images.building._run_settings import context_id
 from sextant.images.building.cache import BuildCache
@@ -21,13 +31,9 @@ from sextant.images.building.steps import BuildError, run_step
 from sextant.images.local import LocalImage
 from sextant.images.oci.manifest import Descriptor, parse_manifest
 
-NO_LOOPBACK = "without root, BuildKit does not reach this machine's loopback"
 _STORE = "bases"
 _MAX_SECRET_BYTES = 500 << 10
-_LOOPBACK_URL = re.compile(r"://([^/\s]*@)?(localhost|127\.[\d.]+|\[::1\])(?![\w.-])")
-_LOOPBACK_HOST = re.compile(r"--add-host=[^:]*:127\..*|--network=host")
-_LOOPBACK_IN_OUTPUT = re.compile(r"(?<![\w.:-])(localhost|127(\.\d+){3}|::1)(?![\w-])")
-_FAILED_RUN = re.compile(r'process ".*" did not complete successfully')
+_HOST_NETWORK_REFUSED = "network.host is not allowed"
 _ONLY_FOR_BUILDAH = re.compile(r"unexpected key '(z|relabel|consistency|bind-propagation)'", re.IGNORECASE)
 """How BuildKit refuses the mount options that only buildah has."""
 _MISSING_FRONT_END = re.compile(r"failed: failed to resolve source metadata for (\S+): ")
@@ -52,16 +58,17 @@ class BuildKitBuild:
         self._triggers = dockerfile.own_triggers()
         for image in bases.values():
             self._triggers += image.config().process.get("OnBuild") or ()
-        self._steps = [step for stage in dockerfile.needed_stages() for step in stage.instructions]
-        self._has_network = "--network=none" not in cache.builder_options
+        self._has_network = NO_NETWORK not in cache.builder_options
+        self._has_host_step = has_host_step(dockerfile) or any(HOST_NETWORK in one.split() for one in self._triggers)
 
     def obstacle(self) -> str:
         """Return what this build has under buildah and would lack under BuildKit, or ""."""
         adaptation = self._adaptation
-        if not self._has_network and self._asks_for_hosts_network():
+        if not self._has_network and self._has_host_step:
             return "BuildKit refuses RUN --network=host in a build without a network"
-        if not self._buildkit.has_machines_network and self._names_loopback():
-            return NO_LOOPBACK
+        is_on_host = asks_for_host_network(self._dockerfile, self._cache.builder_options)
+        if is_on_host and not self._buildkit.has_machines_network:
+            return "without root, the host's network is for BuildKit the node's, and not this machine's"
         if (adaptation.variables or adaptation.files) and any(re.match(r"(?i)RUN\b", one) for one in self._triggers):
             return "BuildKit cannot give ONBUILD RUN this machine's proxies, CAs and registries"
         if any(
@@ -82,36 +89,15 @@ class BuildKitBuild:
             return f"BuildKit has no mount option {option[1]}"
         if front_end := _MISSING_FRONT_END.search(str(error)):
             return f"BuildKit cannot pull the front end {front_end[1]}, which buildah ignores"
-        lacks_loopback = self._has_network and not self._buildkit.has_machines_network
-        if lacks_loopback and _FAILED_RUN.search(str(error)) and any(map(_LOOPBACK_IN_OUTPUT.search, error.output)):
-            return NO_LOOPBACK
         return ""
-
-    def _asks_for_hosts_network(self) -> bool:
-        words = [step.flags for step in self._steps] + [trigger.split() for trigger in self._triggers]
-        return any("--network=host" in one for one in words)
-
-    def _names_loopback(self) -> bool:
-        """Whether a step is seen to use a server on this machine's loopback, such as a proxy or a package index."""
-        if not self._triggers and not any(step.keyword in ("RUN", "ADD") for step in self._steps):
-            return False
-        if self._asks_for_hosts_network():
-            return True
-        texts = [str(step) for step in self._steps if step.keyword in ("RUN", "ADD", "ARG", "ENV")]
-        texts += self._dockerfile.build_args.values()
-        texts += [value if "://" in value else f"://{value}" for value in self._proxies_and_registries()]
-        return any(map(_LOOPBACK_URL.search, texts)) or any(map(_LOOPBACK_HOST.fullmatch, self._cache.builder_options))
-
-    def _proxies_and_registries(self) -> Iterator[str]:
-        yield from (value for name, value in self._adaptation.variables.items() if name.upper() != "NO_PROXY")
-        yield from (content.decode(errors="replace") for content in self._adaptation.files.values())
 
     async def run(self) -> LocalImage:
         """Build, and return the image in the build cache."""
         cache, metadata = self._cache, self._request.work / "metadata.json"
         command = [self._buildkit.client, f"--addr={self._buildkit.address}", "build", "--progress=plain"]
         command += await asyncio.to_thread(self._write_inputs)
-        command += _options(self._dockerfile, cache, is_on_host=self._buildkit.has_machines_network)
+        command += _options(self._dockerfile, cache, self._buildkit.gateway)
+        command += await asyncio.to_thread(self._network_options)
         folder = str(cache.content.blobs.absolute()).replace('"', '""')
         exporter = f'type=sextant-blobs,"folder={folder}",shared-key={context_id(self._request.context)}'
         command += [f"--output={exporter},oci-mediatypes=true", f"--metadata-file={metadata}"]
@@ -122,9 +108,21 @@ class BuildKitBuild:
             if not transcript.error:
                 raise
             place = f"{self._dockerfile.path}:{transcript.failed_line}".removesuffix(":0")
+            if self._has_network and _HOST_NETWORK_REFUSED in transcript.error:
+                raise host_network_refusal(f"{place} or its base image") from error
             raise StepError(f"building {place} failed: {transcript.error}", transcript.failed_output) from error
         manifest = cache.content.read(orjson.loads(metadata.read_bytes())["containerimage.digest"])
         return LocalImage(cache.content, Descriptor.of(parse_manifest(manifest).media_type, manifest))
+
+    def _network_options(self) -> list[str]:
+        """Return the flags that let steps reach what the user has granted or configured of this machine."""
+        if not self._has_network:  # RUN --network=host would override "none"
+            return []
+        grants = self._request.network
+        flags = ["--allow=network.host"] if grants.has_host else []
+        if servers := loopback_servers(self._dockerfile, grants):
+            flags.append(f"--opt={LOOPBACK_OPTION}={orjson.dumps(servers, default=tuple).decode()}")
+        return flags
 
     def _write_inputs(self) -> list[str]:
         """Put the Dockerfile, the secrets and copies of untrusted folders in place, and return their flags."""
@@ -163,27 +161,25 @@ class BuildKitBuild:
         return f"--local={key}={copy}"
 
 
-def _options(dockerfile: Dockerfile, cache: BuildCache, *, is_on_host: bool) -> list[str]:
+def _options(dockerfile: Dockerfile, cache: BuildCache, gateway: str) -> list[str]:
     """Return the flags for the target and the build arguments, and those that stand for ``builder_options``."""
     options = {f"build-arg:{name}": value for name, value in dockerfile.build_args.items()}
     options |= {"target": dockerfile.target.lower(), "image-resolve-mode": "local"}
-    network = "host" if is_on_host else ""
+    gateway = "127.0.0.1" if HOST_NETWORK in cache.builder_options else gateway
     hosts = []
     for flag, _, value in (option.partition("=") for option in cache.builder_options):
         if flag == "--network":
-            network = value
+            options["force-network-mode"] = value
         elif flag == "--add-host":
-            hosts.append(value.replace(":", "=", 1))
+            name, _, address = value.partition(":")
+            hosts.append(f"{name}={gateway if address == HOST_GATEWAY else address}")
         elif flag == "--label":
             name, _, text = value.partition("=")
             options[f"label:{name}"] = text
         else:
             options[flag.removeprefix("--")] = value
-    if network:
-        options["force-network-mode"] = network
     if hosts:
         options["add-hosts"] = ",".join(hosts)
     if not cache.reuses_steps:
         options["no-cache"] = ""
-    entitlements = [] if network == "none" else ["--allow=network.host"]  # RUN --network=host would override "none"
-    return [*entitlements, *(f"--opt={name}={value}" for name, value in options.items())]
+    return [f"--opt={name}={value}" for name, value in options.items()]

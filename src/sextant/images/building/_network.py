@@ -1,0 +1,102 @@
+"""The network of a Dockerfile's ``RUN``, whichever builder runs.
+
+As in Docker, a step has a loopback of its own. Of the servers on the machine's loopback, it reaches only the proxies
+and package mirrors that the user has configured. The host's network is given only to a build that is granted it.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from sextant.images.building.dockerfile import INDEX_ARGUMENTS, Dockerfile
+from sextant.images.building.tool_settings import tool_settings
+from sextant.images.errors import InvalidArgumentError
+from sextant.wire.egress import BUILD_STEPS_ADDRESS
+
+HOST_NETWORK = "--network=host"
+NO_NETWORK = "--network=none"
+HOST_GATEWAY = "host-gateway"
+LOOPBACK_OPTION = "sextant-loopback"
+"""The option of a BuildKit build that names, in JSON, the ``LoopbackServer``s that the engine forwards to its steps."""
+_PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY")
+_MIRRORS = (*INDEX_ARGUMENTS, "PIP_EXTRA_INDEX_URL", "UV_DEFAULT_INDEX", "UV_INDEX_URL", "NPM_CONFIG_REGISTRY")
+_FILES_WITH_MIRRORS = ("npmrc", "settings.xml")
+_URL = re.compile(r"\b(?:https?|socks\w*)://(?:[^/\s]*@)?[\w.:\[\]-]+")
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_SOCKS_PORT = 1080
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkGrants:
+    """What the user, as opposed to a project's files, lets a build reach."""
+
+    has_host: bool = False
+    """Whether the build gets the host's network where it asks for that."""
+    build_args: Mapping[str, str] = field(default_factory=dict)
+    """The arguments of the command line, which may name a proxy or a mirror."""
+
+
+NO_GRANTS = NetworkGrants()
+
+
+class LoopbackServer(NamedTuple):
+    """A server on the machine's loopback that steps reach at the same address on their own."""
+
+    address: str
+    port: int
+    targets: tuple[str, ...]
+    """The machine's addresses to try in turn. A server for ``localhost`` may listen on either of two."""
+    source: str
+    """The IPv4 address from which the server is called, or "" for the usual one."""
+
+
+def asks_for_host_network(dockerfile: Dockerfile, builder_options: Sequence[str]) -> bool:
+    """Whether a build or one of its steps asks for the host's network. In a build without a network, none can."""
+    if NO_NETWORK in builder_options:
+        return False
+    return HOST_NETWORK in builder_options or has_host_step(dockerfile)
+
+
+def host_network_refusal(asker: str) -> InvalidArgumentError:
+    remedy = "allow it with --network=host, or in a Compose file with build.network: host"
+    return InvalidArgumentError(f"{asker} asks for the host's network, which the build is not granted: {remedy}")
+
+
+def has_host_step(dockerfile: Dockerfile) -> bool:
+    """Whether the Dockerfile has a ``RUN --network=host`` that the build runs."""
+    flags = [flag for stage in dockerfile.needed_stages() for step in stage.instructions for flag in step.flags]
+    flags += [word for trigger in dockerfile.own_triggers() for word in trigger.split()]
+    return any(re.fullmatch(r"""--network=["']?host["']?""", flag) for flag in flags)
+
+
+def loopback_servers(dockerfile: Dockerfile, grants: NetworkGrants) -> list[LoopbackServer]:
+    """Return the proxies and mirrors on loopback that this machine's settings or the command line name.
+
+    The Dockerfile decides only which tools' settings count. No URL of its own, or of a project's files, does.
+    """
+    variables = [(name.upper(), value) for name, value in (*os.environ.items(), *grants.build_args.items())]
+    proxies = [value if "://" in value else f"http://{value}" for name, value in variables if name in _PROXIES]
+    settings = tool_settings(dockerfile.text, os.environ, with_logins=False)
+    mirrors = [value for name, value in variables if name in _MIRRORS]
+    mirrors += [settings.variables.get(name, "") for name in ("GOPROXY", "GOSUMDB")]
+    mirrors += [settings.files.get(name, b"").decode(errors="replace") for name in _FILES_WITH_MIRRORS]
+    # A proxy may admit only 127.0.0.1. Sextant's registry tells by the address that it must act only as a mirror.
+    servers = [*_servers_in(proxies, ""), *_servers_in(mirrors, BUILD_STEPS_ADDRESS)]
+    return list({(server.address, server.port): server for server in servers}.values())
+
+
+def _servers_in(texts: Iterable[str], source: str) -> Iterator[LoopbackServer]:
+    for url in _URL.findall("\n".join(texts)):
+        try:
+            parts = urlsplit(url)
+            port = parts.port or _DEFAULT_PORTS.get(parts.scheme, _SOCKS_PORT)
+            if parts.hostname == "localhost":
+                yield LoopbackServer("127.0.0.1", port, ("127.0.0.1", "::1"), source)
+            elif (address := ip_address(parts.hostname or "")).is_loopback:
+                yield LoopbackServer(str(address), port, (str(address),), source)
+        except ValueError:  # the name of another machine, or no URL that a tool could use
+            continue

@@ -1,0 +1,136 @@
+"""The OCI hook that connects the network namespace of a ``RUN`` of buildah, with or without root.
+
+    python3 -I -S _slirp_hook.py SETTINGS < STATE
+
+It leaves a process behind until the step ends. That runs slirp4netns, which leads to everything but the machine's
+loopback and the ``closed`` ranges, and forwards the ``servers`` of the step's loopback to the machine's. If the
+network cannot be made, the hook fails, and so does the step.
+"""
+
+import contextlib
+import ctypes
+import json
+import os
+import select
+import socket
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+_SLIRP_OPTIONS = ("--configure", "--mtu=65520", "--disable-host-loopback", "--netns-type=path")
+_ROUTER = "10.0.2.2"
+_PIDFD_OPEN = 434  # on every architecture; not every build of Python has os.pidfd_open
+_CHUNK = 1 << 16
+_READY = "ready"
+
+
+def _start_slirp(program: str, namespace: str) -> "subprocess.Popen[bytes]":
+    """Start slirp4netns, which ends with this process, and wait until it has configured the namespace."""
+    if not program:
+        raise OSError("slirp4netns is not installed")
+    ready, reports_ready = os.pipe()
+    sees_exit, _held_until_exit = os.pipe()
+    command = [program, *_SLIRP_OPTIONS, f"--ready-fd={reports_ready}", f"--exit-fd={sees_exit}", namespace, "tap0"]
+    slirp = subprocess.Popen(command, pass_fds=[reports_ready, sees_exit], stderr=subprocess.PIPE)  # noqa: S603
+    os.close(reports_ready)
+    if not os.read(ready, 1):
+        complaints = slirp.communicate()[1].decode(errors="replace").splitlines()
+        causes = [line for line in complaints if not line.startswith("WARNING")]
+        raise OSError(f"slirp4netns has failed: {causes[0] if causes else f'exit code {slirp.returncode}'}")
+    threading.Thread(target=slirp.communicate, daemon=True).start()
+    return slirp
+
+
+def _prepare_namespace(namespace: str, settings: dict[str, Any]) -> list[socket.socket]:
+    """Move the calling thread into the namespace, close its ranges, and return a listener for each server."""
+    with Path(namespace).open("rb") as file:
+        os.setns(file, os.CLONE_NEWNET)
+    routes = [f"route replace prohibit {cidr}" for cidr in settings["closed"]]
+    if routes:
+        routes += [f"route replace {address} via {_ROUTER}" for address in settings["open"]]
+        script = "\n".join(routes) + "\n"
+        command = [settings["ip"], "-batch", "-"]
+        done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)  # noqa: S603
+        if done.returncode:
+            raise OSError(f"the cluster's addresses cannot be closed: {done.stderr.strip()}")
+    return [socket.create_server((address, port), family=_family(address)) for address, port, *_ in settings["servers"]]
+
+
+def _family(address: str) -> int:
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def _accept(listener: socket.socket, port: int, targets: list[str], source: str) -> None:
+    while True:
+        client, _ = listener.accept()
+        threading.Thread(target=_forward, args=(client, port, targets, source), daemon=True).start()
+
+
+def _forward(client: socket.socket, port: int, targets: list[str], source: str) -> None:
+    """Relay a connection to the first of ``targets`` that accepts it. If none does, the client sees it closed."""
+    with client:
+        for target in targets:
+            own = (source, 0) if source and _family(target) == socket.AF_INET else None
+            with contextlib.suppress(OSError), socket.create_connection((target, port), source_address=own) as server:
+                answers = threading.Thread(target=_copy, args=(server, client), daemon=True)
+                answers.start()
+                _copy(client, server)
+                answers.join()
+                return
+
+
+def _copy(sender: socket.socket, receiver: socket.socket) -> None:
+    with contextlib.suppress(OSError):  # either side has reset the connection
+        receiver.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := sender.recv(_CHUNK):
+            receiver.sendall(data)
+    with contextlib.suppress(OSError):
+        receiver.shutdown(socket.SHUT_WR)
+
+
+def _serve(pid: int, settings: dict[str, Any], report: int) -> None:
+    """Connect the step whose first process is ``pid``, write the outcome to ``report``, and wait for the step's end."""
+    namespace = f"/proc/{pid}/ns/net"
+    with contextlib.ExitStack() as stack:
+        try:
+            step = ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0)
+            if step < 0:
+                raise OSError(f"pidfd_open: {os.strerror(ctypes.get_errno())}")  # noqa: TRY301 - reported like the others
+            slirp = _start_slirp(settings["slirp"], namespace)
+            stack.callback(slirp.wait)
+            stack.callback(slirp.kill)
+            with ThreadPoolExecutor(1) as thread:
+                listeners = thread.submit(_prepare_namespace, namespace, settings).result()
+        except OSError as error:
+            os.write(report, str(error).encode())
+            return
+        for listener, (_, *server) in zip(listeners, settings["servers"], strict=True):
+            threading.Thread(target=_accept, args=(listener, *server), daemon=True).start()
+        os.write(report, _READY.encode())
+        os.close(report)
+        select.select([step], [], [])
+
+
+def main(settings_file: str) -> int:
+    settings, pid = json.loads(Path(settings_file).read_bytes()), json.load(sys.stdin)["pid"]
+    outcome, report = os.pipe()
+    if not os.fork():
+        null = os.open(os.devnull, os.O_RDWR)
+        for stream in range(3):  # the runtime waits until the hook's output is closed
+            os.dup2(null, stream)
+        _serve(pid, settings, report)
+        os._exit(0)
+    os.close(report)
+    with os.fdopen(outcome) as file:
+        answer = file.read()
+    if answer == _READY:
+        return 0
+    Path(settings["problem"]).write_text(answer or "its helper has ended")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
