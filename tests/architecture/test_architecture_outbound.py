@@ -10,6 +10,7 @@ PACKAGE = Path(__file__).resolve().parents[2] / "src" / "sextant"
 TRUST = r"create_default_context|\bSSLContext\((?!ssl\.PROTOCOL_TLS_SERVER)|load_default_certs|set_default_verify_paths"
 DIAL = r"\b(create_connection|open_connection|sock_connect|urlopen|build_opener|HTTPS?Connection)\("
 DIAL_ONE_ADDRESS = {
+    "cluster/_allowed_users.py": "its own listener on 127.0.0.1",
     "cluster/bundled/_pod_tunnel.py": "a socket pair",
     "cluster/supervision/readiness.py": "the API server's port on 127.0.0.1",
     "explore/_connection.py": "a socket pair, or the explorer's port on 127.0.0.1",

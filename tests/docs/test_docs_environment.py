@@ -7,6 +7,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 BETWEEN_PROCESSES = {
+    "SEXTANT_ALLOWED_USERS_DIRECTORY",
     "SEXTANT_CONFINE_AS",
     "SEXTANT_CONSOLE_DESCRIPTOR",
     "SEXTANT_DOCKER_NETWORK",

@@ -15,7 +15,6 @@ LISTENERS = {
     ("control-plane", 6443): ("https", 403, 403),  # anonymous
     ("node", 10250): ("https", 401, 401),
     ("node", 0): ("http", 404, 404),  # streams, by one-time tokens
-    ("mesh", 15010): ("http", 415, 415),  # one server with the pod bridge's port, and nothing but gRPC
     ("mesh", 15012): ("https", 415, 415),
     ("mesh", 15014): GUARDED,
     ("mesh", 15017): GUARDED_OVER_TLS,

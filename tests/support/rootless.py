@@ -1,8 +1,13 @@
 """An ordinary user for tests: the system's ``daemon``, with a range of ids in a mount namespace of the test."""
 
+import contextlib
+import os
+import pwd
 import shutil
 import subprocess
 import sys
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from tests.support.clusters import CHECKOUT, why_no_node
@@ -43,3 +48,31 @@ def preparation(scratch: Path) -> str:
     lines += [f"mount -t tmpfs -o mode=755 none {closed}" for closed in set(needed.values())]
     lines += [f"mkdir -p {path} && mount --move {scratch}/{number} {path}" for number, path in enumerate(needed)]
     return "\n".join([*lines, "echo ready", "exec sleep infinity"])
+
+
+@contextlib.contextmanager
+def ordinary_machine() -> Iterator[tuple[Path, list[str]]]:
+    """Yield a home folder of the user, and what runs a command as root in the prepared namespaces."""
+    user = pwd.getpwnam(USER)
+    with tempfile.TemporaryDirectory() as name, tempfile.TemporaryDirectory() as home:
+        Path(name).chmod(0o755)
+        os.chown(home, user.pw_uid, user.pw_gid)
+        command = ["unshare", "--net", "--mount", "sh", "-c", preparation(Path(name))]
+        holder = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        try:
+            assert holder.stdout is not None
+            assert holder.stdout.readline() == "ready\n"
+            yield Path(home), ["nsenter", f"--target={holder.pid}", "--net", "--mount"]
+        finally:
+            holder.kill()
+            holder.communicate()
+
+
+@contextlib.contextmanager
+def acting_as(user: int) -> Iterator[None]:
+    """Give the sockets that are made in this block to another user. It needs root."""
+    os.seteuid(user)
+    try:
+        yield
+    finally:
+        os.seteuid(0)

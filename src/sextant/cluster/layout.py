@@ -110,6 +110,11 @@ class Layout:
         return self.run / "keeper.lock"
 
     @property
+    def allowed_users(self) -> Path:
+        """The directory that names the local users whom the cluster's ports serve besides its owner."""
+        return self.run / "allowed-users"
+
+    @property
     def lent_ports(self) -> Path:
         """Where the systems find the containers that have borrowed their ports."""
         return self.run / "lent-ports"

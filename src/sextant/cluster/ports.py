@@ -29,29 +29,44 @@ class Listener:
     protocols: tuple[str, ...] = ("TCP",)
     holder: str = ""
     """``NAMESPACE/NAME`` of the Service that listens."""
+    serves: Literal["allowed users", "credentials", "everybody"] = "allowed users"
+    """Whom the ports answer, of the machine's users: the owner and those it allows, whoever logs in, or all."""
 
 
 LISTENERS: Final = (
-    Listener("control-plane", (DEFAULT_PORT,), "the Kubernetes API"),
-    Listener("control-plane", (10257, 10259), "the controllers and the scheduler", "on demand"),
-    Listener("node", (10250,), "the kubelet API"),
-    Listener("node-listeners", (53,), "cluster DNS", "on demand", is_on_bridge_only=True, protocols=("TCP", "UDP")),
-    Listener("node", (8472,), "the tunnel between machines", "on demand", protocols=("UDP",)),
-    Listener("api-balancer", (DEFAULT_PORT + 1,), "the API balancer"),
-    Listener("etcd", (ETCD_CLIENT_PORT, ETCD_PEER_PORT, ETCD_METRICS_PORT), "etcd"),
-    Listener("mesh", (15010, 15012, 15014, 15017), "the mesh"),
+    Listener("control-plane", (DEFAULT_PORT,), "the Kubernetes API", serves="credentials"),
+    Listener("control-plane", (10257, 10259), "the controllers and the scheduler", "on demand", serves="credentials"),
+    Listener("node", (10250,), "the kubelet API", serves="credentials"),
+    # Pods in the host's network resolve names here, under any user id.
+    Listener(
+        "node-listeners",
+        (53,),
+        "cluster DNS",
+        "on demand",
+        is_on_bridge_only=True,
+        protocols=("TCP", "UDP"),
+        serves="everybody",
+    ),
+    Listener("node", (8472,), "the tunnel between machines", "on demand", protocols=("UDP",), serves="everybody"),
+    Listener("api-balancer", (DEFAULT_PORT + 1,), "the API balancer", serves="credentials"),
+    Listener("etcd", (ETCD_CLIENT_PORT, ETCD_PEER_PORT), "etcd", serves="credentials"),
+    Listener("etcd", (ETCD_METRICS_PORT,), "etcd"),
+    Listener("mesh", (15010,), "the mesh", "on demand"),
+    Listener("mesh", (15012,), "the mesh", serves="credentials"),
+    Listener("mesh", (15014, 15017), "the mesh"),
     Listener(
         "mesh",
         (INGRESS_HTTP_PORT, INGRESS_HTTPS_PORT),
         "Ingresses",
         "on demand",
         holder=f"{INGRESS_NAMESPACE}/{INGRESS_GATEWAY}",
+        serves="everybody",
     ),
     Listener("metrics", (9090,), "metrics"),
     Listener("alertmanager", (ALERTMANAGER_PORT,), "Alertmanager"),
-    Listener("alertmanager", (ALERTMANAGER_GOSSIP_PORT,), "Alertmanager's peers", "on demand"),
+    Listener("alertmanager", (ALERTMANAGER_GOSSIP_PORT,), "Alertmanager's peers", "on demand", serves="credentials"),
     Listener("telemetry", (4317, 4318, 8888, 16686), "telemetry"),
-    Listener("console", (CONSOLE_PORT,), "the console"),
+    Listener("console", (CONSOLE_PORT,), "the console", serves="credentials"),
     Listener("inference", (8008, 8033), "models"),
     Listener("pipelines", (8089,), "EventListeners", "on demand"),
     Listener("registry", (5000,), "the registry"),

@@ -63,7 +63,8 @@ class SecureServer:
         certificate, key = self._serving_pair(ClusterPKI(directory, host.clock))
         tls = ServerTLS(certificate, key, str(proxy_file) if self.trusts_a_proxy else None)
         # No Host guard: every request is authorized, and the API server passes its clients' Origin on.
-        server = HttpServer(self._chain, [TCPListener(self._listening.address, self._listening.port, tls)], guard=None)
+        listener = TCPListener(self._listening.address, self._listening.port, tls, serves_every_user=True)
+        server = HttpServer(self._chain, [listener], guard=None)
         self._stack.push_async_callback(server.stop)
         await server.start(host)
         self.port = int(server.addresses[0][1])

@@ -112,7 +112,7 @@ def discovery(serve: Serve, /, **options: Any) -> int:
         fields["directory"] = plugged_in
     for field in _FLAGS.values():
         if (value := options[field]) is not None:
-            fields[field] = value if _TYPES[field][0] is str else Path(value) if value else None
+            fields[field] = value if _TYPES[field][0] in (str, str | None) else Path(value) if value else None
     if options["registries"] == "Kubernetes" and fields.get("config_dir") and not fields.get("kubeconfig"):
         raise click.UsageError("--registries Kubernetes beside --configDir needs --kubeconfig")
     levels = dict(part.rpartition(":")[::2] for part in options["log_output_level"].split(","))

@@ -3,14 +3,22 @@
 A system never closes its listener, so nobody else can take the port. A borrower listens on a Unix socket that is named
 after the port, and while it does, the system hands it each connection from 127.0.0.1 (``SCM_RIGHTS``). Sextant's own
 clients dial these ports from another address of loopback. They reach the system, without knowing of any borrower.
+
+For other clients, the borrower opens a spare port and hands its connections to the system in the same way. The system
+thus sees who has connected.
 """
 
+import asyncio
+import errno
 import os
 import socket
 import sys
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 
+from sextant.foundation._platform.loop import readable
+from sextant.foundation._platform.sockets import unix_socket
 from sextant.foundation._unix_sockets import short_address
 
 LENT_PORTS_VARIABLE = "SEXTANT_LENT_PORTS"
@@ -44,6 +52,11 @@ def borrower_socket(directory: Path, port: int) -> Path:
     return directory / f"{port}.sock"
 
 
+def lender_socket(borrower: Path) -> Path:
+    """Return where the system takes a spare port's connections. Its sandbox may write to that one folder."""
+    return borrower.with_suffix("") / "system.sock"
+
+
 def borrower_of(listener: socket.socket) -> Path | None:
     """Return where the borrower of a listener's port would be, or None if this process does not lend that port."""
     directory = os.environ.get(LENT_PORTS_VARIABLE)
@@ -55,16 +68,53 @@ def borrower_of(listener: socket.socket) -> Path | None:
 
 def hand_over(connection: socket.socket, peer: str, borrower: Path) -> bool:
     """Give an accepted connection away, unless it is Sextant's own or nobody borrows the port. Say if it is gone."""
-    if sys.platform != "linux" or is_own(peer):
+    if is_own(peer):
         return False
     try:
-        with socket.socket(socket.AF_UNIX) as channel, short_address(borrower) as address:
-            channel.setblocking(False)
-            channel.connect(address)  # a Unix socket connects or fails at once
-            socket.send_fds(channel, [b"."], [connection.fileno()])
+        pass_connection(connection, borrower)
     except BlockingIOError:
         pass  # the borrower's backlog is full, and its client must not get the system's answer
     except OSError:
         return False
     connection.close()
     return True
+
+
+def pass_connection(connection: socket.socket, receiver: Path) -> None:
+    """Send a copy of a connection to the Unix socket ``receiver``, or raise ``OSError``."""
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, "ports are lent only on Linux")
+    with socket.socket(socket.AF_UNIX) as channel, short_address(receiver) as address:
+        channel.setblocking(False)
+        channel.connect(address)  # a Unix socket connects or fails at once
+        socket.send_fds(channel, [b"."], [connection.fileno()])
+
+
+def listen_for_connections(path: Path) -> socket.socket:
+    """Return a Unix socket for ``passed_connections``. It replaces an earlier one at ``path``."""
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    listener = unix_socket()
+    try:
+        with short_address(path) as address:
+            listener.bind(address)
+        listener.listen(socket.SOMAXCONN)
+        listener.setblocking(False)
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+async def passed_connections(listener: socket.socket) -> AsyncIterator[socket.socket]:
+    """Yield the connections that ``pass_connection`` sends to ``listener``."""
+    if sys.platform != "linux":
+        return
+    while True:
+        channel, _ = await asyncio.get_running_loop().sock_accept(listener)
+        with channel:
+            await readable(channel)
+            descriptors = socket.recv_fds(channel, 1, 1)[1]
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)
+            yield socket.socket(fileno=descriptor)

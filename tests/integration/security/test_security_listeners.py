@@ -40,6 +40,7 @@ NOT_GUARDED = {
     "node/net/forwarder.py": "carries TCP",
     "cluster/balancer/component.py": "carries TCP",
     "cli/commands/console.py": "only binds the socket that the guarded console inherits",
+    "cluster/_allowed_users.py": "only connects to itself",
     "cluster/_etcd_metrics_port.py": "only tries whether a port is free",
     "node/dns/server.py": "speaks DNS",
     "node/services/healthcheck.py": "tells only the number of local endpoints, as kube-proxy does",

@@ -95,7 +95,11 @@ def test_the_sandbox_has_the_program_and_the_files_that_the_configuration_names(
     assert program in {grant.path for grant in grants}
     own = {str(one.path.relative_to(layout.root)): one.is_writable for one in grants if layout.root in one.path.parents}
     read = ("alertmanager.yaml", "run/credentials/alertmanager", "smtp", "templates", "slack", "hook.crt", "hook")
-    assert own == dict.fromkeys(read, False) | {"alertmanager": True, "run/scratch/alertmanager": True}
+    assert own == dict.fromkeys(read, False) | {
+        "run/allowed-users": False,
+        "alertmanager": True,
+        "run/scratch/alertmanager": True,
+    }
 
 
 def test_control_planes_of_one_cluster_derive_the_same_gossip_identity():

@@ -13,7 +13,7 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.commands.certs import certs
 from sextant.cluster import _etcd_metrics_port
 from sextant.cluster.defaults.scrape_jobs import cluster_jobs
-from sextant.cluster.ha import _drift, joining, member_lifecycle, membership, programs, shared_keys
+from sextant.cluster.ha import _drift, joining, member_lifecycle, membership, shared_keys
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, member_file, save_member, store_url
 from sextant.cluster.ha.options import with_managed_etcd
@@ -203,15 +203,11 @@ async def test_files_that_differ_between_control_planes_are_named(layout, etcd, 
 
 
 def test_etcds_metrics_move_if_their_port_is_taken(layout, monkeypatch):
-    def flags():
-        return programs.server_arguments(programs.Etcd("", "", (3, 5)), layout, Member(1, "cp1", "192.0.2.1", "member"))
-
     taken = free_port()
     monkeypatch.setattr(_etcd_metrics_port, "ETCD_METRICS_PORT", taken)
     with socket.create_server(("127.0.0.1", taken)):
-        assert "--listen-metrics-urls" not in str(flags())
         _etcd_metrics_port.choose_metrics_port(layout)
         (job,) = (job for job in cluster_jobs(layout, 6443) if job["job_name"] == "etcd")
         (target,) = job["static_configs"][0]["targets"]
         assert target != f"127.0.0.1:{taken}"
-        assert f"--listen-metrics-urls=http://{target}" in flags()
+        assert target == f"127.0.0.1:{_etcd_metrics_port.metrics_port(layout)}"

@@ -1,17 +1,23 @@
 """How containers get a debugger or a debug shell, and which folders an editor is told to map."""
 
 import asyncio
+import socket
 from pathlib import Path
 
 import pytest
 
 from sextant._project.builds.building import Artifact
+from sextant._project.errors import DevError
 from sextant._project.sources.project import BuildKind, Source
 from sextant.apimachinery.status import StatusError
 from sextant.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
 from sextant.client.resources import PODS, SERVICEACCOUNTS
+from sextant.dev.debugging import session
 from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.ports import free_port
+from tests.support.rootless import acting_as
+from tests.support.waits import becomes
 
 
 @pytest.mark.parametrize(
@@ -74,3 +80,30 @@ async def test_a_debug_container_is_like_its_target_needs_the_users_right_and_is
         (added,) = (await client.get(PODS, "shop", "default"))["spec"]["ephemeralContainers"]
         assert added["targetContainerName"] == "app"
         assert added["securityContext"] == {"allowPrivilegeEscalation": False, "runAsUser": 7, "runAsGroup": 8}
+
+
+@pytest.mark.root
+async def test_a_debugger_serves_no_other_user(monkeypatch):
+    told, reached = [], asyncio.Event()
+
+    async def pod(_forward):
+        reached.set()
+        raise DevError("no container of it runs")
+
+    debuggers = session.DebugSession(None, "shop", None, None)
+    debuggers._pod, debuggers._tell = pod, told.append
+    forward = await debuggers._listen(session._Forward("web", "default"), free_port())
+
+    async def attach(user):
+        with acting_as(user):
+            client = socket.socket()
+        client.connect(("127.0.0.1", forward.port))
+        await becomes(lambda: bool(told))
+        client.close()
+        return told.pop()
+
+    assert "another user" in await attach(4711)
+    assert not reached.is_set()
+    monkeypatch.setenv("SUDO_UID", "4711")
+    assert "no container of it runs" in await attach(4711)
+    debuggers._servers[0].close()

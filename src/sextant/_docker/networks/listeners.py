@@ -7,13 +7,13 @@ import asyncio
 import errno
 import logging
 import socket
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import ip_address
 
 from sextant._docker.daemon import Daemon
-from sextant._docker.model.ports import Binding, spare_ports
+from sextant._docker.model.ports import Binding
 from sextant._docker.networks.loans import Loan
 from sextant._docker.networks.port_rights import Access, PortRights, require_no_pod_at, running_system_at
 from sextant.api.hostports import EVERY_ADDRESS, LOOPBACK
@@ -46,17 +46,6 @@ class _ForwarderOfOthers(PortForwarder):
         if is_own(peer):
             raise ConnectionRefusedError("the client wants a system of the cluster that is off")
         return await super()._connect(peer)
-
-
-class _ForwarderToSystem(PortForwarder):
-    """Leads from ``listener`` to the system that has lent its ``port``."""
-
-    def __init__(self, listener: socket.socket, spare: int, port: int, machine: MachineNetwork) -> None:
-        super().__init__(LOOPBACK, spare, LOOPBACK, port, near=lambda: listener, per_peer=MAX_CONNECTIONS)
-        self._machine = machine
-
-    async def _far_socket(self) -> socket.socket:
-        return await self._machine.open_socket("tcp4")
 
 
 class Listeners:
@@ -141,15 +130,7 @@ class Listeners:
         loan = Loan(self._daemon, self._machine, listener.port, forwarder)
         listener.resources.push_async_callback(loan.stop)
         await loan.start()
-        for spare in spare_ports(listener.port):
-            with suppress(OSError):  # the port is taken
-                sock = await self._machine.open_socket("tcp4")
-                to_system = _ForwarderToSystem(sock, spare, listener.port, self._machine)
-                await to_system.start(self._daemon.context.host)
-                listener.resources.push_async_callback(to_system.stop)
-                listener.system_port = spare
-                return
-        raise OSError(errno.EBUSY, "no other port is free for the cluster's system that has this one")
+        listener.system_port = await loan.open_spare_port()
 
 
 def _tcp_forwarder(

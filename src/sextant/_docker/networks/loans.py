@@ -3,19 +3,28 @@
 import asyncio
 import errno
 import logging
-import os
 import socket
+from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
+from functools import partial
 
 from sextant._docker.daemon import Daemon
+from sextant._docker.model.ports import spare_ports
 from sextant.api.hostports import LOOPBACK
-from sextant.foundation._platform.loop import readable
-from sextant.foundation._unix_sockets import short_address
+from sextant.foundation._platform.sockets import allow_rebinding
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.foundation.tasks import TaskSet, guard
 from sextant.node.net._machine_network import MachineNetwork
 from sextant.node.net.forwarder import PortForwarder
-from sextant.wire._lent_ports import LENT_PORTS_DIRECTORY, borrower_socket
+from sextant.wire._lent_ports import (
+    LENT_PORTS_DIRECTORY,
+    borrower_socket,
+    lender_socket,
+    listen_for_connections,
+    pass_connection,
+    passed_connections,
+)
 
 logger = logging.getLogger("sextant.docker")
 _SYSTEM_START_SECONDS = 20.0
@@ -31,19 +40,14 @@ class Loan:
         self._port = port
         self._forwarder = forwarder
         self._path = borrower_socket(daemon.socket.parent / LENT_PORTS_DIRECTORY, port)
-        self._listener = socket.socket(socket.AF_UNIX)
+        self._sockets = ExitStack()
         self._tasks = TaskSet(lambda error: logger.info("a connection to port %d was dropped: %s", port, error))
         self._is_confirmed = asyncio.Event()
 
     async def start(self) -> None:
         """Return once the system has handed over a trial connection, or raise ``OSError``."""
-        self._path.parent.mkdir(mode=0o700, exist_ok=True)
-        self._path.unlink(missing_ok=True)
-        with short_address(self._path) as address:
-            self._listener.bind(address)
-        self._listener.listen(socket.SOMAXCONN)
-        self._listener.setblocking(False)
-        self._tasks.spawn(guard("lent port", self._accept, self._clock, Backoff(0.1, 1.0), logger), name="lent port")
+        listener = self._sockets.enter_context(listen_for_connections(self._path))
+        self._keep_running(partial(self._receive, listener))
         try:
             async with timeout(self._clock, _SYSTEM_START_SECONDS):
                 await self._send_trial()
@@ -51,10 +55,27 @@ class Loan:
         except TimeoutError:
             raise OSError(errno.EBUSY, "the cluster's system that has this port does not lend it") from None
 
+    async def open_spare_port(self) -> int:
+        """Open another port that leads to the system, and return its number."""
+        for spare in spare_ports(self._port):
+            listener = await self._machine.open_socket("tcp4")
+            try:
+                allow_rebinding(listener)
+                listener.bind((LOOPBACK, spare))
+                listener.listen(socket.SOMAXCONN)
+            except OSError:  # the port is taken
+                listener.close()
+                continue
+            listener.setblocking(False)
+            self._sockets.enter_context(listener)
+            self._keep_running(partial(self._pass_to_system, listener))
+            return spare
+        raise OSError(errno.EBUSY, "no other port is free for the cluster's system that has this one")
+
     async def stop(self) -> None:
         self._path.unlink(missing_ok=True)
         await self._tasks.cancel()
-        self._listener.close()
+        self._sockets.close()
 
     async def _send_trial(self) -> None:
         while True:
@@ -64,16 +85,19 @@ class Loan:
                     return
             await self._clock.sleep(_RETRY_SECONDS)  # the system is starting
 
-    async def _accept(self) -> None:
-        while True:
-            channel, _ = await asyncio.get_running_loop().sock_accept(self._listener)
-            self._tasks.spawn(self._receive(channel), name="lent connection")
-
-    async def _receive(self, channel: socket.socket) -> None:
-        with channel:
-            await readable(channel)
-            descriptors = socket.recv_fds(channel, 1, 1)[1]
-        for descriptor in descriptors:
-            os.set_inheritable(descriptor, False)
+    async def _receive(self, listener: socket.socket) -> None:
+        async for connection in passed_connections(listener):
             self._is_confirmed.set()
-            await self._forwarder.carry(socket.socket(fileno=descriptor))
+            self._tasks.spawn(self._forwarder.carry(connection), name="lent connection")
+
+    async def _pass_to_system(self, listener: socket.socket) -> None:
+        while True:
+            connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+            with connection:
+                try:
+                    pass_connection(connection, lender_socket(self._path))
+                except OSError as error:
+                    logger.info("a connection to the system of port %d was dropped: %s", self._port, error)
+
+    def _keep_running(self, work: Callable[[], Coroutine[None, None, None]]) -> None:
+        self._tasks.spawn(guard("lent port", work, self._clock, Backoff(0.1, 1.0), logger), name="lent port")

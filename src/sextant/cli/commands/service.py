@@ -10,6 +10,7 @@ import click
 from sextant.cli._conventions.groups import Group
 from sextant.cli._data_dir import data_dir_option
 from sextant.cluster import outbound
+from sextant.cluster._allowed_users import allow_users
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
@@ -72,6 +73,7 @@ def install(data_dir: Path, name: str, dry_run: bool) -> int:
     _systemctl("daemon-reload")  # fails before anything is written where systemd does not run
     path = _own_unit(name)
     layout.create()  # the unit does not, since it cannot tell a new directory from an absent disk
+    allow_users(layout)
     outbound.save(layout)  # not in the unit, which everybody can read
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomic(path, text, 0o644)

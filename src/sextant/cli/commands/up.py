@@ -153,6 +153,14 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "'' clears the list.  "
     "[default: the last ones]",
 )
+@click.option(
+    "--allow-user",
+    "allowed_users",
+    metavar="NAME",
+    multiple=True,
+    help="Let this local user, or 'all', reach the cluster's ports that have no login. Adds to the saved users at "
+    "once; '' removes them.",
+)
 @click.option("-d", "--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
 @click.option("--restart", is_flag=True, help="Apply flags and edited files to a running cluster. Pods keep running.")
 @click.option(
@@ -177,6 +185,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     """
     from sextant.cli._tools import OWN_NAMES
     from sextant.cli.commands.snapshot import finish_interrupted
+    from sextant.cluster._allowed_users import allow_users
     from sextant.cluster.supervision import startup
     from sextant.cluster.supervision._handover import follow_journal
 
@@ -184,6 +193,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
         click.echo(f"warning: containers need Linux: for a node, run this in {way_to_linux()}", err=True)
     layout = Layout(data_dir.absolute())
     is_restart = choices.pop("restart", False)
+    allowed_users = choices.pop("allowed_users", ())
     if supervise and not layout.restore_journal.exists():
         startup.require_settings(layout)
     is_typed = "up" in sys.argv[1:] and Path(sys.argv[0]).name in OWN_NAMES
@@ -196,6 +206,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
         return startup.supervise(layout, load_settings(layout) or ClusterSettings())
     last = load_settings(layout) or ClusterSettings()
     require_cluster_directory(layout, last)
+    allow_users(layout, allowed_users)
     has_etcd = ha or last.ha or (layout.etcd / "member.json").exists()
     if install:
         _install_programs(has_etcd=has_etcd)
@@ -286,6 +297,7 @@ def _checked_settings(
     layout: Layout, last: ClusterSettings, choices: dict[str, Any], *, has_etcd: bool
 ) -> ClusterSettings:
     """Return the settings of this start, after the checks that do not need the cluster to be stopped."""
+    from sextant.cluster._allowed_users import require_identifiable_users
     from sextant.cluster._stores import require_stores
     from sextant.cluster.store_choice import require_usable_store
     from sextant.cluster.supervision import preflight
@@ -307,6 +319,8 @@ def _checked_settings(
     else:
         require_usable_store(layout, settings.store)
     preflight.require_extras(settings)
+    if any(system.confinement for system in chosen(settings)):  # the others demand credentials
+        require_identifiable_users(layout)
     preflight.require_node(settings, layout)
     settings = with_ranges(layout, settings, choices.get("cluster_cidr"), choices.get("service_cidr"))
     require_nodes(layout, settings, is_asked=choices.get("nodes") is not None)

@@ -34,6 +34,7 @@ def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool =
       sextant upgrade
       sextant upgrade --rollback
     """
+    from sextant.cluster._allowed_users import allow_users
     from sextant.cluster.upgrade.procedure import prepare_rollback, upgrade_machine
 
     if rollback and close_ingresses:
@@ -45,6 +46,7 @@ def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool =
     require_restore_finished(layout)
     with LockFile(layout.run / "upgrade.lock"):
         if not rollback:
+            allow_users(layout)
             return upgrade_machine(layout, settings, force=force, close_ingresses=close_ingresses)
         prepare_rollback(layout, settings, force=force)
     return exit_codes.OK

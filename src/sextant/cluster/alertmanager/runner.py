@@ -5,9 +5,10 @@ import contextlib
 import logging
 import os
 import signal
+import socket
 import sys
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -16,19 +17,27 @@ from sextant.cluster.confinement.configured import needs_of
 from sextant.cluster.confinement.sandbox import end_with_parent
 from sextant.cluster.defaults.alertmanager import LAST_VALID, URL, find_alertmanager
 from sextant.cluster.layout import Layout
+from sextant.cluster.ports import ALERTMANAGER_PORT
 from sextant.cluster.sdnotify import Notifier
+from sextant.cluster.settings import LOOPBACK
 from sextant.cluster.supervision._alertmanager_fallback import content_of as _content
 from sextant.cluster.supervision._alertmanager_fallback import note_accepted, note_refused, read_if_possible
 from sextant.cluster.systems import ALERTMANAGER
 from sextant.foundation._periodic import every
+from sextant.foundation._unix_sockets import short_address
 from sextant.foundation.clock import Clock
+from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import started_program
+from sextant.wire.http._socket_proxy import socket_proxy
+from sextant.wire.http.accept import TCPListener, UnixListener, bind_unix
 
 CHECK_SECONDS: Final = 1.0
 SETTLE_SECONDS: Final = 2.0
 """The wait before a reload, in which the supervisor mounts the files that a changed configuration names."""
 _POLL_SECONDS: Final = 0.1
 _LINE_BYTES: Final = 1 << 24
+_ACTIVATE: Final = 'LISTEN_FDS=1 LISTEN_PID=$$ exec "$0" "$@" 3<&0 </dev/null'
+"""Passes standard input on as systemd passes a socket. Alertmanager has no other way to listen on a Unix socket."""
 
 logger = logging.getLogger("sextant.alertmanager")
 
@@ -37,16 +46,35 @@ async def run_alertmanager(file: Path, flags: Sequence[str], clock: Clock, *, fa
     """Run Alertmanager with the configuration ``file`` until SIGTERM or SIGINT. It does not outlive this process.
 
     With ``falls_back``, the file is that of a data directory, whose last valid copy is used while it is invalid.
+    Alertmanager then listens on a Unix socket, and this process serves its port, behind the cluster's guards.
 
     Raises:
         ProgramError: it is not installed.
         AlertmanagerError: it has ended by itself.
 
     """
-    runner = _Runner(file, flags, clock, Layout(file.parent) if falls_back else None)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, runner.stop)
-    await runner.run()
+    layout = Layout(file.parent) if falls_back else None
+    async with contextlib.AsyncExitStack() as stack:
+        listener = await stack.enter_async_context(_guarded_socket(layout, clock)) if layout else None
+        runner = _Runner(file, flags, clock, layout, listener)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, runner.stop)
+        await runner.run()
+
+
+@contextlib.asynccontextmanager
+async def _guarded_socket(layout: Layout, clock: Clock) -> AsyncIterator[socket.socket]:
+    """Serve Alertmanager's port, and yield the listening Unix socket to which its requests go."""
+    path = layout.run / "scratch" / ALERTMANAGER / "api.sock"
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    proxy = socket_proxy(TCPListener(LOOPBACK, ALERTMANAGER_PORT), path, clock)
+    with short_address(path) as address, bind_unix(UnixListener(address)) as listener:
+        async with StandaloneHost(ALERTMANAGER, clock) as host:
+            try:
+                await proxy.start(host)
+                yield listener
+            finally:
+                await proxy.stop()
 
 
 class _InvalidFileError(AlertmanagerError):
@@ -56,7 +84,10 @@ class _InvalidFileError(AlertmanagerError):
 class _Runner:
     """One Alertmanager process after another: a process cannot be told to read another file."""
 
-    def __init__(self, file: Path, flags: Sequence[str], clock: Clock, layout: Layout | None) -> None:
+    def __init__(
+        self, file: Path, flags: Sequence[str], clock: Clock, layout: Layout | None, listener: socket.socket | None
+    ) -> None:
+        self._listener = listener
         self._file = file
         self._flags = flags
         self._clock = clock
@@ -86,8 +117,12 @@ class _Runner:
 
     async def _run_process(self, file: Path, when_ready: Callable[[], Coroutine[None, None, None]]) -> None:
         """Run Alertmanager until a stop, or until ``when_ready`` returns. Raises if it ends by itself."""
+        command = [find_alertmanager(), f"--config.file={file}", *self._flags]
+        if self._listener is not None:
+            command = ["/bin/sh", "-c", _ACTIVATE, *command, "--web.systemd-socket"]
         async with started_program(
-            *(find_alertmanager(), f"--config.file={file}", *self._flags),
+            *command,
+            stdin=self._listener,
             own_group=True,  # Ctrl-C in a terminal reaches it only through this process
             limit=_LINE_BYTES,
             stderr=asyncio.subprocess.PIPE,

@@ -19,7 +19,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.systems import System, systems
 from sextant.foundation import _presence, config
 from sextant.foundation.programs import find_program
-from sextant.wire._lent_ports import LENDABLE_PORTS
+from sextant.wire._lent_ports import LENDABLE_PORTS, borrower_socket, lender_socket
 
 OVERRIDES_FILE = "confinement.yaml"
 _PROGRAMS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/nix/store", "/etc/alternatives")
@@ -93,7 +93,7 @@ def profile_of(
     declared, override = system.confinement, load_overrides(layout).get(system.name, Override())
     assert declared is not None, "only asked for a system that is confined"
     own = (system.scratch(layout), *(layout.root / name for name in declared.directories))
-    for directory in (*own, layout.lent_ports):
+    for directory in (*own, layout.allowed_users):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = layout.root / (declared.configuration or f"{system.name}.yaml")
     if file.parent in own and not file.exists():
@@ -123,13 +123,22 @@ def profile_of(
     writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
     grants = {grant for grant in grants if writable.isdisjoint((grant.path, *grant.path.parents))}
     grants |= {*(Grant(path, is_writable=True) for path in writable), Grant(file), Grant(system.credentials(layout))}
-    if LENDABLE_PORTS.intersection(system.ports):
-        grants.add(Grant(layout.lent_ports))
+    grants.add(Grant(layout.allowed_users))
+    grants |= _lending_grants(system, layout)
     grants = {grant for grant in grants if grant.path not in aliases}
     grants |= {Grant(path, source=str(source)) for path, source in aliases.items()}
     obstacle = needs.obstacle if override.enabled else f"{layout.root / OVERRIDES_FILE} says so"
     inputs = frozenset({layout.root / OVERRIDES_FILE, *needs.configurations, *map(fixed_part, needs.read)})
     return Profile(frozenset(grants), _capabilities(needs, grants), obstacle, tuple(sorted(problems)), inputs, warnings)
+
+
+def _lending_grants(system: System, layout: Layout) -> set[Grant]:
+    """Return the folders through which a system and the borrowers of its ports pass connections, and create them."""
+    borrowers = [borrower_socket(layout.lent_ports, port) for port in LENDABLE_PORTS.intersection(system.ports)]
+    own = [lender_socket(borrower).parent for borrower in borrowers]
+    for directory in (layout.lent_ports, *own):
+        directory.mkdir(mode=0o700, exist_ok=True)
+    return {Grant(layout.lent_ports), *(Grant(directory, is_writable=True) for directory in own)} if own else set()
 
 
 def _settle_undeclared(needs: Needs, override: Override, system: System, layout: Layout) -> tuple[str, ...]:

@@ -49,6 +49,6 @@ def system_command(layout: Layout) -> list[str]:
     return [
         *("run", "managed-alertmanager", str(file), "--fall-back", "--"),
         f"--storage.path={layout.root / 'alertmanager'}",
-        *(f"--web.listen-address={ADDRESS}", f"--web.external-url={URL}"),
+        f"--web.external-url={URL}",
         *([] if settings and settings.ha else ["--cluster.listen-address="]),
     ]

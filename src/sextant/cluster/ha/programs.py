@@ -7,14 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from sextant.cluster._etcd_metrics_port import is_free, metrics_port
+from sextant.cluster._etcd_metrics_port import METRICS_SOCKET
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, client_url, data_directory, has_data, peer_url
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
 from sextant.foundation._children.blocking import blocking_output
-from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import ProgramError, find_program
 
 PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client"}
@@ -118,7 +117,7 @@ def server_arguments(etcd: Etcd, layout: Layout, member: Member) -> list[str]:
     return [
         *(f"--name={member.name}", f"--data-dir={data_directory(layout)}"),
         f"--listen-client-urls={client_url(LOOPBACK)},{client_url(member.address)}",
-        *_metrics_flags(layout),
+        f"--listen-metrics-urls=unix://{METRICS_SOCKET}",  # so that no scraper needs a key to the data
         f"--advertise-client-urls={client_url(member.address)}",
         *(f"--listen-peer-urls={own}", f"--initial-advertise-peer-urls={own}"),
         f"--initial-cluster={','.join(f'{name}={peer_url(address)}' for name, address in members.items())}",
@@ -133,21 +132,15 @@ def server_arguments(etcd: Etcd, layout: Layout, member: Member) -> list[str]:
     ]
 
 
-def _metrics_flags(layout: Layout) -> list[str]:
-    """Return the flag for a port of plain HTTP, so that no scraper needs a key to the data."""
-    port = metrics_port(layout)
-    if not is_free(port):
-        report_warning(f"etcd starts without metrics, since port {port} is in use")
-        return []
-    return [f"--listen-metrics-urls=http://{LOOPBACK}:{port}"]
-
-
 def exec_server(layout: Layout, member: Member) -> NoReturn:
     """Replace this process with the member's etcd."""
     require_startable(layout, member)
     etcd = find_etcd()
     environment = _environment() | {name: os.environ.get(name, default) for name, default in TUNABLE.items()}
-    os.execve(etcd.server, [etcd.server, *server_arguments(etcd, layout, member)], environment)  # noqa: S606
+    server = os.path.abspath(etcd.server)  # noqa: PTH100 - a link keeps its name
+    arguments = server_arguments(etcd, layout, member)
+    os.chdir(layout.run)
+    os.execve(server, [server, *arguments], environment)  # noqa: S606
 
 
 def _environment() -> dict[str, str]:

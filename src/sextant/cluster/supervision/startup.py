@@ -13,6 +13,8 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from sextant.cluster import _stores, outbound
+from sextant.cluster._allowed_users import restrict_ports
+from sextant.cluster._etcd_metrics_port import serve_etcd_metrics
 from sextant.cluster._optional_files import forget_ignored_files, ignored_files
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
 from sextant.cluster.bundled.parts import POD_NETWORK
@@ -184,6 +186,7 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
 
 def _supervise(layout: Layout, settings: ClusterSettings, handover: Handover) -> int:
     outbound.save(layout)
+    restrict_ports(layout)
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
     if settings.joined:
         redirect_worker(layout, settings)
@@ -260,6 +263,8 @@ async def _run_parts(
             group.create_task(sync_copies_later(layout, clock)),
             group.create_task(serve_short_commands(layout, clock)),
         ]
+        if settings.ha:
+            chores.append(group.create_task(serve_etcd_metrics(layout, clock)))
         supervisor = Supervisor(all_parts, clock, layout.parts_file)
         chores.append(group.create_task(pauses.follow(supervisor.request_pause)))
         chores.append(group.create_task(_trial.judge(layout, settings, has_started, supervisor.request_pause, clock)))

@@ -143,7 +143,7 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     tls = ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file))
     # the advertised address may be missing, or come later: loopback is served meanwhile
     listeners = [
-        TCPListener(host, settings.port, tls, free_bind=host == settings.advertise_address)
+        TCPListener(host, settings.port, tls, free_bind=host == settings.advertise_address, serves_every_user=True)
         for host in settings.listen_hosts
     ]
     advertise = (settings.gateway, settings.port) if settings.node else None

@@ -53,7 +53,7 @@ class ConsoleServer:
                 links = HttpServer(self._serve_link, [listener], _LIMITS, self._clock)
                 await links.start(host)
                 stack.push_async_callback(links.stop)
-            port = TCPListener(port=config.port, sock=_inherited(config.descriptor))
+            port = TCPListener(port=config.port, sock=_inherited(config.descriptor), serves_every_user=True)
             pages = HttpServer(Router(self._sessions, self._backends), [port], _LIMITS, self._clock)
             await pages.start(host)
             stack.push_async_callback(pages.stop)

@@ -25,6 +25,8 @@ from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configu
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
+from sextant.wire._local_users import is_owner, sudo_caller
+from sextant.wire._socket_owners import peer_user
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError
 
 _PORTS_TRIED = 100
@@ -110,6 +112,10 @@ class DebugSession:
             def report(text: str) -> None:
                 self._tell(f"warning: the debugger of {forward.name} does not answer yet: {text}")
 
+            if not _is_own_client(writer):
+                self._tell(f"warning: another user of this machine was refused at the debugger of {forward.name}")
+                writer.transport.abort()
+                return
             try:
                 socket = await open_port(self._client, await self._pod(forward), forward.port)
                 await relay(socket, reader, writer, report, ends_with_input=True)
@@ -143,6 +149,15 @@ class DebugSession:
         if text not in self._told:
             self._told.add(text)
             self._cache.progress(text)
+
+
+def _is_own_client(writer: asyncio.StreamWriter) -> bool:
+    """Return whether a connection is of this user, of root or of sudo's caller. A debugger runs any code for it."""
+    try:
+        user = peer_user(writer.get_extra_info("socket"))
+    except OSError:
+        return False
+    return user is not None and (is_owner(user) or user == sudo_caller())
 
 
 async def _inherited_variables(

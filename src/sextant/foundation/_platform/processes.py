@@ -18,6 +18,8 @@ if sys.platform == "win32":
     import subprocess
 
     from sextant.foundation._platform.windows import commands, jobs
+else:
+    import pwd
 
 
 def is_root() -> bool:
@@ -25,6 +27,21 @@ def is_root() -> bool:
     if sys.platform == "win32":
         return False
     return os.geteuid() == 0
+
+
+def is_own_user(user: int) -> bool:
+    """Whether this process has that user ID."""
+    return sys.platform != "win32" and os.geteuid() == user
+
+
+def user_id_of(name: str) -> int | None:
+    """Return the ID of the user with that name, or None if there is none."""
+    if sys.platform == "win32":
+        return None
+    try:
+        return pwd.getpwnam(name).pw_uid
+    except KeyError:
+        return None
 
 
 def which(name: str, path: str | None = None) -> str | None:

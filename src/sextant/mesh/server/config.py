@@ -25,7 +25,9 @@ class MeshConfig(Struct, frozen=True):
     ] = None
     namespace: Annotated[str, Meta(description="The control plane's namespace.")] = "istio-system"
     domain: Annotated[str, Meta(description="The cluster's DNS suffix.")] = "cluster.local"
-    grpc_address: Annotated[str, Meta(description="The address for plain-text xDS.")] = "127.0.0.1:15010"
+    grpc_address: Annotated[
+        str | None, Meta(description="The address for plain-text xDS; 127.0.0.1:15010, but none with --bridge-address.")
+    ] = None
     secure_grpc_address: Annotated[str, Meta(description="The address for xDS and the CA over TLS.")] = (
         "127.0.0.1:15012"
     )

@@ -149,7 +149,8 @@ class Pilot:
         services.unary(CHECK, partial(self._check_password, BasicAuthService(self._world)), message_bytes=1 << 18)
         services.stream_stream(STREAM_LOAD_STATS, traffic.stream)
         listeners = self._handover.listeners if self._handover else configured_listeners(config)
-        grpc = [*listeners.grpc, *(replace(listener, tls=tls) for listener in listeners.secure_grpc)]
+        secure = [replace(listener, tls=tls, serves_every_user=True) for listener in listeners.secure_grpc]
+        grpc = [*listeners.grpc, *secure]
         https = [replace(listener, tls=replace(tls, client_ca_file=None)) for listener in listeners.https]
         registry = ImageRegistry(self._stack.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed by the stack
         monitoring = Monitoring(self.control, traffic, self._installation, registry)

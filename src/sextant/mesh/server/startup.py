@@ -17,6 +17,7 @@ from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import TransportError
 
 RELOAD_SECONDS: Final = 10.0
+_PLAIN_XDS_ADDRESS: Final = "127.0.0.1:15010"
 T = TypeVar("T")
 
 logger = logging.getLogger("sextant.mesh")
@@ -48,7 +49,10 @@ def configured_listeners(config: MeshConfig) -> Listeners:
     if config.bridge_address:
         secure.append(TCPListener(config.bridge_address, listener_at(config.secure_grpc_address).port, free_bind=True))
     http = at(config.monitoring_address, config.http_address)
-    return Listeners(at(config.grpc_address), secure, at(config.https_address), http)
+    plain = config.grpc_address
+    if plain is None:
+        plain = "" if config.bridge_address else _PLAIN_XDS_ADDRESS  # a cluster's own proxies use TLS
+    return Listeners(at(plain), secure, at(config.https_address), http)
 
 
 def webhook_url(config: MeshConfig) -> str:

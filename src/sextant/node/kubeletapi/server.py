@@ -82,9 +82,8 @@ class KubeletServer:
             logger.warning("the kubelet API is served at %s only: this machine has no %s", *places)
             del places[config.internal_ip]
         # No Host guard: every request is authenticated, and the API server passes its clients' Origin on.
-        self._server = HttpServer(
-            self.handle, [TCPListener(place, config.kubelet_port, server_tls) for place in places], guard=None
-        )
+        listeners = [TCPListener(place, config.kubelet_port, server_tls, serves_every_user=True) for place in places]
+        self._server = HttpServer(self.handle, listeners, guard=None)
         self._slis = Meter()
         self._health = self._slis.gauge("kubernetes_healthcheck", "The last result of a health check.", "name", "type")
         self._checks = self._slis.counter(

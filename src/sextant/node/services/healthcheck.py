@@ -77,7 +77,7 @@ class HealthCheckServers:
 
         if (sock := await self._bind(host, port, check)) is None:
             return
-        listener = TCPListener(self._address, port, sock=sock)
+        listener = TCPListener(self._address, port, sock=sock, serves_every_user=True)
         server = HttpServer(answer, [listener], Limits(drain_seconds=0), host.clock, guard=None)
         async with StandaloneHost(f"health check {port}", host.clock) as own:
             try:

@@ -246,7 +246,8 @@ def _external_endpoints(port: ServicePort, node_name: str) -> Sequence[Endpoint]
 
 
 def _endpoint_rules(port: ServicePort, endpoint: Endpoint) -> list[str]:
-    rules = [f"ip saddr {endpoint.address} {_MASQUERADE}"]
+    # The host needs no masquerade to reach itself, and its servers know a local client by its port.
+    rules = [f"ip saddr {endpoint.address} fib saddr type != local {_MASQUERADE}"]
     if port.affinity_seconds:
         rules.append(f"update @{_affinity_set(port, endpoint)} {{ ip saddr }}")
     rules.append(f"meta l4proto {_proto(port)} dnat to {endpoint.address}:{endpoint.port}")

@@ -12,9 +12,13 @@ from pathlib import Path
 
 from sextant.foundation._platform.loop import HAS_ADD_READER, readable
 from sextant.foundation._platform.sockets import allow_rebinding, for_transport, unix_socket
+from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
+from sextant.foundation.tasks import guard
 from sextant.foundation.token_bucket import TokenBucket
-from sextant.wire._lent_ports import borrower_of, hand_over
+from sextant.wire._lent_ports import borrower_of, hand_over, lender_socket, listen_for_connections, passed_connections
+from sextant.wire._local_users import AllowedUsers
+from sextant.wire.http._refusal import refusing
 from sextant.wire.http.connection import Connection
 from sextant.wire.http.state import ServerState
 from sextant.wire.http.tls_transport import SocketTLSTransport, handshake
@@ -40,6 +44,8 @@ class TCPListener:
     sock: socket.socket | None = None
     free_bind: bool = False
     """Bind even if no interface has the address yet (Linux's ``IP_FREEBIND``)."""
+    serves_every_user: bool = False
+    """Whether a cluster's system answers all of the machine's users here, as it may if it demands credentials."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,15 +59,22 @@ class UnixListener:
 class Acceptor:
     """The accept loop of one listening socket: applies connection limits and TLS, and creates each ``Connection``.
 
-    A peer that does not complete the TLS handshake holds its socket for at most ``handshake_seconds``.
+    A peer that does not complete the TLS handshake holds its socket for at most ``handshake_seconds``. A local peer
+    that is not one of ``users`` gets a refusal for each request.
     """
 
-    def __init__(self, state: ServerState, sock: socket.socket, tls: ReloadingContext | None) -> None:
+    def __init__(
+        self, state: ServerState, sock: socket.socket, tls: ReloadingContext | None, users: AllowedUsers | None = None
+    ) -> None:
         self._state = state
+        self._users = users
         self._socket = sock
         self._tls = tls
         self._borrower = borrower_of(sock)
         self._task = state.loop.create_task(self._accept_all(), name="http accept")
+        self._spare_port = None
+        if self._borrower is not None:
+            self._spare_port = state.loop.create_task(self._serve_spare_port(self._borrower), name="http spare port")
         self._handshakes: set[asyncio.Task[None]] = set()
         rate = state.limits.handshakes_per_second
         self._pace = TokenBucket(rate, rate, state.clock.monotonic()) if tls is not None else None
@@ -74,8 +87,10 @@ class Acceptor:
 
     async def stop(self) -> None:
         """Stop accepting, abort pending handshakes and close the socket. No half-accepted connection remains."""
-        self._task.cancel()
-        await asyncio.wait([self._task])  # a handshake cancelled before it has begun would leave its socket open
+        loops = [task for task in (self._task, self._spare_port) if task is not None]
+        for task in loops:
+            task.cancel()
+        await asyncio.wait(loops)  # a handshake cancelled before it has begun would leave its socket open
         if self._tls is not None:
             # without a handshake it takes but a moment, and uvloop would close the connection without telling it
             for task in self._handshakes:
@@ -106,6 +121,16 @@ class Acceptor:
                 self._admit(for_transport(sock), address)
             await state.clock.sleep(0)  # a full backlog must not keep the loop from its other work
 
+    async def _serve_spare_port(self, borrower: Path) -> None:
+        """Serve the connections that the borrower of this port takes at another port."""
+
+        async def serve() -> None:
+            with listen_for_connections(lender_socket(borrower)) as listener:
+                async for sock in passed_connections(listener):
+                    self._admit(for_transport(sock), None)
+
+        await guard("the spare port of a lent port", serve, self._state.clock, Backoff(0.5, 60.0), self._state.logger)
+
     def _admit(self, sock: socket.socket, address: object) -> None:
         state = self._state
         release = state.admission.admit(_counted_address(address))
@@ -113,7 +138,9 @@ class Acceptor:
             state.stats.refused += 1
             sock.close()
             return
-        task = state.loop.create_task(self._connect(sock, Connection(state, release)), name="http handshake")
+        refusal = self._users.refusal(sock) if self._users is not None else ""
+        connection = Connection(state, release, refusing(refusal) if refusal else None)
+        task = state.loop.create_task(self._connect(sock, connection), name="http handshake")
         self._handshakes.add(task)
         task.add_done_callback(self._handshakes.discard)
         state.tasks.own(task)

@@ -13,7 +13,7 @@ from sextant.wire.http.exchange import Exchange
 from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead, RequestParser
 from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.h2_server import H2ServerConnection
-from sextant.wire.http.messages import BodyReadError, Peer
+from sextant.wire.http.messages import BodyReadError, Handler, Peer
 from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.sockets import chosen_protocol, keep_alive, peer_of, reset_on_close
@@ -47,14 +47,15 @@ class Connection(asyncio.Protocol):
     """Parses requests, runs one ``Exchange`` at a time and enforces the connection's limits.
 
     Pipelined requests stay unparsed while one is in flight, and reading pauses beyond ``read_ahead_bytes``. Until then
-    a disconnect is still noticed and cancels the handler.
+    a disconnect is still noticed and cancels the handler. A ``refusal`` answers in place of the server's handlers.
     """
 
     outbound: WriteBuffer
     peer: Peer
 
-    def __init__(self, state: ServerState, release: Callable[[], None]) -> None:
+    def __init__(self, state: ServerState, release: Callable[[], None], refusal: Handler | None = None) -> None:
         self.state = state
+        self.refusal = refusal
         self.slot: int | None = None
         self._release = release
         self._transport: asyncio.Transport | None = None
@@ -129,7 +130,7 @@ class Connection(asyncio.Protocol):
 
     def _become_h2(self, transport: asyncio.Transport, opening: bytes) -> None:
         """Hand the still unused connection over to HTTP/2. ``opening`` holds the bytes read so far."""
-        connection = H2ServerConnection(self.state, self._release)
+        connection = H2ServerConnection(self.state, self._release, self.refusal)
         transport.set_protocol(connection)
         connection.connection_made(transport)
         if opening:

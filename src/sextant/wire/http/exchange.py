@@ -18,6 +18,7 @@ from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead
 from sextant.wire.http.messages import (
     NO_BODY,
     BodyReadError,
+    Handler,
     Peer,
     Reply,
     Request,
@@ -42,6 +43,7 @@ class ExchangeConnection(Protocol):
     state: ServerState
     outbound: WriteBuffer
     peer: Peer
+    refusal: Handler | None
 
     def next_body_event(self) -> bytes | End | None: ...
 
@@ -125,9 +127,10 @@ class Exchange:
     async def run(self) -> None:
         carrier = self._connection
         state = carrier.state
+        handler = state.handler if carrier.refusal is None else carrier.refusal
         try:
             try:
-                reply = await state.handler(self.request)
+                reply = await handler(self.request)
             except (Exception, asyncio.CancelledError) as failure:  # noqa: BLE001 - `_failed` logs it
                 reply = reply_to_failure(failure, self._failed)
             if type(reply) is Response and type(reply.body) is bytes:

@@ -14,6 +14,7 @@ from sextant.wire.http.h2.stream import LOW_WATER, Stream, keep
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import (
     BodyReadError,
+    Handler,
     Headers,
     Peer,
     Reply,
@@ -36,6 +37,7 @@ class H2ExchangeConnection(Protocol):
 
     state: ServerState
     peer: Peer
+    refusal: Handler | None
     waiting: "set[H2Exchange]"
 
     def await_body(self, exchange: "H2Exchange", until: float) -> None:
@@ -180,8 +182,10 @@ class H2Exchange:
 
     async def _run(self) -> None:
         self._has_begun = True
+        refusal = self._connection.refusal
+        handler = self._connection.state.handler if refusal is None else refusal
         try:
-            await self._send(await call(self._connection.state.handler, self.request, self._failed))
+            await self._send(await call(handler, self.request, self._failed))
         except asyncio.CancelledError:
             self._stream.reset(ErrorCode.CANCEL)
             self._stream.release()

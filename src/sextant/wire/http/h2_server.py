@@ -12,7 +12,7 @@ from sextant.wire.http.h2.stream import NOBODY
 from sextant.wire.http.h2_exchange import H2Exchange
 from sextant.wire.http.h2_protocol import H2Protocol
 from sextant.wire.http.hpack import encode_plain
-from sextant.wire.http.messages import Peer
+from sextant.wire.http.messages import Handler, Peer
 from sextant.wire.http.observer import RequestRecord
 from sextant.wire.http.sockets import keep_alive, peer_of
 from sextant.wire.http.state import ServerState
@@ -31,9 +31,10 @@ class H2ServerConnection(H2Protocol):
 
     peer: Peer
 
-    def __init__(self, state: ServerState, release: Callable[[], None]) -> None:
+    def __init__(self, state: ServerState, release: Callable[[], None], refusal: Handler | None = None) -> None:
         super().__init__(state.loop, state.clock, state.limits.h2, state.stats.h2_traffic, is_client=False)
         self.state = state
+        self.refusal = refusal
         self.slot: int | None = None
         self._release = release
         self._idle_since = 0.0
@@ -118,7 +119,7 @@ class H2ServerConnection(H2Protocol):
         if not self._is_watched:
             self._is_watched = True
             state.wheel.schedule(self, self._heard_at + self._busy_interval())
-        taker = state.stream_handler
+        taker = state.stream_handler if self.refusal is None else None
         sink = taker.open_stream(stream, event.head, self) if taker is not None else None
         if sink is None:
             exchange = H2Exchange(self, stream, event.head, is_end=event.is_end)

@@ -1,6 +1,6 @@
 """The Host and Origin guard: protection of loopback servers from DNS rebinding and cross-site requests.
 
-A loopback port without authentication trusts the machine's users, but not the web pages that they visit.
+A loopback port without authentication trusts some of the machine's users, but not the web pages that they visit.
 ``HttpServer`` applies the guard by default; the rules themselves are pure.
 """
 
@@ -87,16 +87,24 @@ class HostGuard:
     guards_writes_everywhere: bool = False
     """Whether cross-origin writes are refused also when the server listens beyond loopback."""
 
-    def protect(self, handler: Handler, listen_hosts: Collection[str]) -> Handler:
-        """Wrap ``handler`` in the Host and Origin checks for a server bound to the IP addresses ``listen_hosts``."""
+    def protect(self, handler: Handler, listen_hosts: Collection[str], *, trusts_local_users: bool = False) -> Handler:
+        """Wrap ``handler`` in the Host and Origin checks for a server bound to the IP addresses ``listen_hosts``.
+
+        With ``trusts_local_users``, the pages of this machine's browsers are checked beyond loopback too.
+        """
         on_loopback = all(map(_is_loopback, listen_hosts))
         names = _allowed_names(os.environ.get(ALLOWED_HOSTS_VARIABLE, ""))
-        if not listen_hosts or not (on_loopback or self.guards_writes_everywhere):
+        if not listen_hosts or not (on_loopback or self.guards_writes_everywhere or trusts_local_users):
             return handler
 
         def guarded(request: Request) -> Awaitable[Reply]:
-            is_checked = request.peer.address != "unix" and (on_loopback or request.method not in _SAFE_METHODS)
-            reason = self.refusal(request, names, checks_host=on_loopback) if is_checked else ""
+            if request.peer.address == "unix":
+                return handler(request)
+            reason = ""
+            if on_loopback or (trusts_local_users and _is_from_local_page(request, listen_hosts)):
+                reason = self.refusal(request, names)
+            elif self.guards_writes_everywhere and request.method not in _SAFE_METHODS:
+                reason = self.refusal(request, names, checks_host=False)
             return _forbidden(reason) if reason else handler(request)
 
         return guarded
@@ -119,6 +127,11 @@ class HostGuard:
         if request.method not in _SAFE_METHODS and request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
             return "requests from other sites' pages are refused"
         return ""
+
+
+def _is_from_local_page(request: Request, listen_hosts: Collection[str]) -> bool:
+    """Whether a browser on this machine has sent a request: it has an Origin, and comes from the server's address."""
+    return "origin" in request.headers and _host_of(request.peer.address) in listen_hosts
 
 
 async def _forbidden(reason: str) -> Reply:

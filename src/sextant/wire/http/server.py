@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
+from sextant.wire._local_users import AllowedUsers
 from sextant.wire.http.accept import Acceptor, SocketFile, TCPListener, UnixListener, bind_tcp, bind_unix
 from sextant.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant.wire.http.messages import Handler
@@ -25,7 +26,8 @@ class HttpServer:
 
     ``streams`` is offered each HTTP/2 request first and may serve it without a task, as gRPC does. ``observer`` is
     notified of every completed request. ``guard`` rejects requests from web pages while the server listens only on
-    loopback; pass None for a server that authenticates.
+    loopback; pass None for a server that authenticates. In a cluster's system, TCP listeners serve only the local users
+    whom the cluster allows.
 
     ``stop`` closes the listeners and idle connections, ends streams gracefully, cancels upgraded connections, waits up
     to ``limits.drain_seconds`` for requests in flight, and aborts the rest.
@@ -116,12 +118,13 @@ class HttpServer:
             else ReloadingContext(listener.tls, self._keep_certificate, http2=self._limits.http2)
         )
         sock = await bind_tcp(listener)
-        self._acceptors.append(Acceptor(state, sock, tls))
+        users = None if listener.serves_every_user else AllowedUsers.from_environment()
+        self._acceptors.append(Acceptor(state, sock, tls, users))
         host, port = sock.getsockname()[:2]
         self.addresses.append((host, port))
         if self._guard is not None:
             bound = [address[0] for address in self.addresses if isinstance(address, tuple)]
-            state.handler = self._guard.protect(self._handler, bound)
+            state.handler = self._guard.protect(self._handler, bound, trusts_local_users=users is not None)
 
     def _keep_certificate(self, error: Exception) -> None:
         self._logger.error("changed certificate cannot be loaded, the old one stays in use: %s", error)
