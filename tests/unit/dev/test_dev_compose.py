@@ -79,7 +79,6 @@ async def test_common_keys_are_translated_and_every_other_is_reported(tmp_path, 
     ]
     assert named(project, "service/web-port-8001")["spec"]["ports"] == [{"port": 8001, "targetPort": 8000}]
     assert {warning.removeprefix("compose.yaml: ") for warning in project.contents.compose.warnings} == {
-        "service web: ignoring build.network",
         "service debug is left out: --profile debug adds it",
         "the variable NOBODY is not set and counts as empty",
     }
@@ -119,11 +118,11 @@ async def test_manifests_come_before_a_compose_file_unless_it_is_named(tmp_path)
 
 
 async def test_ignored_build_keys_are_reported_beside_manifests(tmp_path):
-    build = "{context: ., network: host, additional_contexts: {a: .}}"
+    build = "{context: ., shm_size: 1g, additional_contexts: {a: .}}"
     files = {"Dockerfile": "", "compose.yaml": f"services: {{web: {{build: {build}, ports: ['80']}}}}"}
     project = await read(tmp_path, files | {"map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"})
     ignored = [text.partition("web: ignoring ")[2] for text in project.contents.compose.warnings if "ignoring" in text]
-    assert ignored == ["build.network"]
+    assert ignored == ["build.shm_size"]
 
 
 @pytest.mark.parametrize(

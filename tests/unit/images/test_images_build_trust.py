@@ -68,6 +68,7 @@ async def test_pip_in_the_sandbox(authority, tmp_path):
 @pytest.mark.ci
 async def test_a_dockerfiles_run_but_not_its_image(authority, tmp_path, monkeypatch, isolation):
     monkeypatch.setenv("BUILDAH_ISOLATION", isolation)
+    monkeypatch.setenv("SEXTANT_BUILD_NETWORK", "host" if isolation == "chroot" else "default")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SEXTANT_BUILDER", "buildah")
     Path("image.yaml").write_text("host: {programs: [busybox]}")
