@@ -93,7 +93,7 @@ def _findings(report: Report) -> dict[str, Sequence[Finding]]:
     return {
         "problems": report.problems,
         "incomplete": report.not_checked,
-        "downtime": [restart for restart in report.restarts if restart.has_downtime],
+        "downtime": [*(restart for restart in report.restarts if restart.has_downtime), *report.interrupted_services],
         "notes": report.notes,
     }
 

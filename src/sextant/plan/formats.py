@@ -41,6 +41,8 @@ _MAX_MARKDOWN = 60_000  # a comment on GitHub has at most 65,536 characters
 _MIN_MARKDOWN_SECTION = 1500
 _DELETIONS = "Deletions"
 """The title of the section that is never cut."""
+_OWN_SECTIONS = ("unused", "downtime")
+"""The categories of notes that are shown apart from the others."""
 _CHANGES = "Changes"
 _PROBLEMS = "Problems"
 _MAX_BELOW_PROBLEMS = 15_000
@@ -82,7 +84,7 @@ def scrubbed(report: Report, redactor: Redactor) -> Report:
 def as_json(report: Report) -> str:
     document = {
         "version": 1,
-        "verdict": "problems" if report.problems else "ok",
+        "verdict": outcome(report),
         "outcome": outcome(report),
         "failures": failures(report),
         **msgspec.to_builtins(report),
@@ -185,12 +187,13 @@ def _items(whole: Report) -> dict[str, list[Item]]:
     report, remarks = _with_remarks(report)
     notes_fail = "notes" in report.fail_on
     unused = [entry for entry in report.notes if entry.category == "unused"]
-    notes = [entry for entry in report.notes if entry.category != "unused"]
+    notes = [entry for entry in report.notes if entry.category not in _OWN_SECTIONS]
     warnings = [(f"* warning: {text}",) for text in report.warnings]
     existing = [msgspec.structs.replace(entry, details=()) for entry in report.existing]
     return {
         _PROBLEMS: _problems(report, below_problems),
         "Data left behind": _entries("!", unused, can_fail=notes_fail),
+        "Downtime": _entries("!", report.interrupted_services, can_fail=notes_fail or "downtime" in report.fail_on),
         _DELETIONS: _deletions(report, remarks),
         _CHANGES: _changes(report, remarks),
         "Restarts": _cut([_restart(report, one, f"{_name(one.object)}: ", one.causes) for one in report.restarts]),
@@ -271,7 +274,7 @@ def _moved_remarks(report: Report, objects: set[ObjectRef]) -> tuple[Report, _Re
         causes = [cause for cause in restart.causes if not cause.startswith(shown_as_fields)]
         remarks[restart.object] += _indented(_restart(report, restart, "", causes))
     single_notes = (alike[0] for alike in folded(report.notes, cause_of) if len(alike) == 1)
-    notes = [note for note in single_notes if note.object in remarks and note.category != "unused"]
+    notes = [note for note in single_notes if note.object in remarks and note.category not in _OWN_SECTIONS]
     for note in notes:
         its_id = _id(note, can_fail="notes" in report.fail_on)
         remarks[note.object] += _indented((f"* {note.message}", *note.details, *its_id))
@@ -453,8 +456,10 @@ def _summary(report: Report) -> str:
         sentences.append(_counts(report))
     if report.requests != Requests():
         sentences.append(_requests(report.requests))
-    if report.notes:
-        sentences.append(f"{counted(len(report.notes), 'note')}.")
+    if interrupted := len(report.interrupted_services):
+        sentences.append(f"{counted(interrupted, 'Service')} with downtime.")
+    if others := len(report.notes) - interrupted:
+        sentences.append(f"{counted(others, 'note')}.")
     if any(entry.category == "unused" for entry in report.notes):
         sentences.append("Data is left behind.")
     if report.not_checked:

@@ -9,7 +9,7 @@ from sextant.api.changes import FieldChange
 
 Category = Literal[
     "refused", "pods", "endpoints", "route", "connection", "deleted", "unused", "data", "rights", "values", "setting",
-    "api", "budget", "quota", "scale",
+    "api", "budget", "quota", "scale", "downtime",
 ]  # fmt: skip
 NOT_COPIED = "not copied"
 """The reason for which other namespaces are unseen."""
@@ -113,3 +113,8 @@ class Report(msgspec.Struct, rename="camel", kw_only=True):
     fail_on: tuple[str, ...] = ()
     accepted: list[Acceptance] = []
     unmatched_acceptances: list[Acceptance] = []
+
+    @property
+    def interrupted_services(self) -> list[Entry]:
+        """The notes about Services that have no ready endpoints for a while, although no restart has downtime."""
+        return [note for note in self.notes if note.category == "downtime"]

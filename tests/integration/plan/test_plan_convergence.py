@@ -3,7 +3,9 @@
 import pytest
 
 from sextant.plan._gitops.argo.specs import FINALIZER
+from sextant.plan._verdict import failures, identify, judged
 from sextant.plan.changes.kubectl import Manifests
+from sextant.plan.formats import as_text
 from sextant.plan.planner import make_plan
 from sextant.plan.redaction import Redactor
 from tests.support.argo_cd import URL, application
@@ -229,6 +231,11 @@ async def test_a_service_that_is_empty_for_a_moment_is_named(tmp_path):
     narrowed = service("web", selector={"app": "web", "version": "2"})
     report = await plan_of_manifests(tmp_path, [web(), service("web")], narrowed, relabelled)
     assert said(report.notes) == {"service/web": "has no ready endpoints for a while"}
+    strict = judged(report, ["downtime"], {})
+    key = identify(report.notes[0])
+    assert failures(strict) == ["downtime"]
+    assert all(text in as_text(strict) for text in ("Downtime:\n  ! service/web", key, "1 Service with downtime"))
+    assert failures(judged(report, ["downtime"], {key: "at night"})) == failures(report) == []
 
 
 async def test_documentation_is_no_input_of_a_part_from_another_repository(tmp_path):

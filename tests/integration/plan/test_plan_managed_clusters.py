@@ -228,8 +228,11 @@ async def test_a_renamed_workload_leaves_its_data_behind_but_a_smaller_one_does_
         await copy.settle()
         snapshot.objects = {resource: copy.objects(resource) for resource in snapshot.objects}
     text = as_text(await plan(snapshot, new, prune=True, selector="app=db"))
-    assert text.startswith("Data left behind:\n  ! statefulset/db")
+    assert text.startswith("Problems:\n  ! statefulset/db")
     assert "empty claims: data-pg-0" in text
+    unrelated = database(container={"image": "other:1"}) | {"metadata": new["metadata"]}
+    text = as_text(await plan(snapshot, unrelated, prune=True, selector="app=db"))
+    assert text.startswith("Data left behind:\n  ! statefulset/db")
     assert "left behind" not in as_text(await plan(snapshot, database(1)))
 
 

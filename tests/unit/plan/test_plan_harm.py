@@ -361,3 +361,51 @@ def test_a_renamed_ingress_may_lose_an_address_of_its_own(is_shared):
     kept = [*DB, *[ingress("other", path="/other") | status] * is_shared]
     said = judge([*kept, ingress("old") | status], [*kept, ingress("new")])
     assert ["may lose 203.0.113.7" in text for text in said] == [True] * (not is_shared)
+
+
+PG = "/var/lib/postgresql/data"
+
+
+def server(image="postgres:15", at=PG, volume=None, mount=None, **container):
+    volumes = [{"name": "data", **(volume or {"persistentVolumeClaim": {"claimName": "data"}})}]
+    mounts = [{"name": "data", "mountPath": at, **(mount or {})}] if at else []
+    return app(image=image, volumeMounts=mounts, pod={"volumes": volumes}, **container)
+
+
+def hooked_claim(events):
+    metadata = {"name": "data", "annotations": {"helm.sh/hook": events}}
+    return manifest("v1", "PersistentVolumeClaim", "data", metadata=metadata, spec={})
+
+
+LOSSES = {
+    "an erasing command": (server(), server(command=["sh", "-c", f"rm -rf {PG}/*; exec postgres"])),
+    "an emptyDir": (server(), server(volume={"emptyDir": {}})),
+    "no mount": (server("app:1"), server("app:1", at="")),
+    "another major version": (server(), server("postgres:17")),
+    "a version with another folder": (server(), server("postgres:18", at="/var/lib/postgresql")),
+    "a downgrade": (server("mysql:8.4", "/var/lib/mysql"), server("mysql:8.0", "/var/lib/mysql")),
+    "a skipped version": (server("mongo:5.0", "/data/db"), server("mongo:7.0", "/data/db")),
+    "another layout": (server("bitnami/postgresql:15", "/bitnami/postgresql"), server()),
+    "another subPath": (server(), server(mount={"subPath": "pg"})),
+    "another data folder": (server(), server(env={"PGDATA": f"{PG}/pgdata"})),
+    "a mount beside the data folder": (server(), server(at="/data")),
+    "a claim that is a hook": (hooked_claim("test"), hooked_claim("pre-upgrade")),
+}
+DOUBTS = {
+    "a client's version": (server(at="/backups"), server("postgres:17", at="/backups")),
+    "an upgrade in place": (server("mysql:8.0", "/var/lib/mysql"), server("mysql:8.4", "/var/lib/mysql")),
+    "a mount that moves with its setting": (server(), server(at="/data", env={"PGDATA": "/data"})),
+    "a subPath that becomes a setting": (server(mount={"subPath": "pg"}), server(env={"PGDATA": f"{PG}/pg"})),
+    "an unknown program's mount": (server("app:1", "/a"), server("app:1", "/b")),
+    "a share": (server(), server(volume={"nfs": {"server": "files", "path": "/"}})),
+    "a mount that was only read": (server("app:1", mount={"readOnly": True}), server("app:1", at="")),
+    "another user": (server(), server(securityContext={"runAsUser": 1001})),
+}
+
+
+@pytest.mark.parametrize("case", [*LOSSES, *DOUBTS])
+def test_a_loss_of_data_is_a_problem_and_a_doubt_is_a_note(case):
+    before, after = (LOSSES | DOUBTS)[case]
+    said = judge([before], [after])
+    assert said
+    assert any(text.startswith("problem") for text in said) == (case in LOSSES), said

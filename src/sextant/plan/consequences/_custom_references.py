@@ -112,7 +112,7 @@ class _Follower:
     def __init__(self, transition: Transition, report: Report) -> None:
         self._transition, self._report = transition, report
         self._failing = {entry.object for entry in report.problems}
-        self._noted = {entry.object for entry in report.notes if entry.category == "endpoints"}
+        self._noted = {entry.object for entry in report.notes if entry.category in ("endpoints", "downtime")}
         self._producers = Producers(transition)
         copied = [obj for objects in transition.source.objects.values() for obj in objects]
         self._before = _Objects(copied)

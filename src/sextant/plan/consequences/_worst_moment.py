@@ -84,7 +84,7 @@ def _interrupted_services(transition: Transition, with_downtime: set[ObjectRef])
             counts = list(_ready_counts(service, {meta.uid(pod): pod for pod in pods}, updates))
             if 0 in counts and counts[-1]:
                 detail = "Its former pods stop serving it before a new one is ready."
-                yield Entry("endpoints", ref, "has no ready endpoints for a while", (detail,))
+                yield Entry("downtime", ref, "has no ready endpoints for a while", (detail,))
 
 
 def _ready_counts(service: JSONObject, pods: dict[str, JSONObject], updates: list[Update]) -> Iterator[int]:

@@ -83,7 +83,7 @@ def analyze(
         harm.check(transition, report, images or {})
         _custom_references.check(transition, report)
         report.notes += _custom_selection.unselected(transition)
-        report.notes += deletions.unused_claims(transition)
+        deletions.check_unused_claims(transition, report)
         report.notes += _exhausted(transition)
         report.notes += dict.fromkeys(_other_writers.notes(transition))
         report.not_run += not_run(transition)

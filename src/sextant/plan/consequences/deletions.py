@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterable, Iterator
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.pods import is_live, references
+from sextant._diagnosis.known_images import known_image
+from sextant._diagnosis.pods import containers, is_live, references
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
 from sextant.api._workloads.templates import template_of
@@ -121,20 +122,49 @@ def _has_all_routes(source: Snapshot) -> bool:
     return source.namespaces is None and not any({one.group_resource, f"*.{one.group}"} & unseen for one in routes)
 
 
-def unused_claims(transition: Transition) -> Iterator[Entry]:
-    """Yield the workloads that are deleted or name other claims, and so leave claims that no pod uses."""
+def check_unused_claims(transition: Transition, report: Report) -> None:
+    """Report the workloads that are deleted or name other claims, and so leave claims that no pod uses.
+
+    That is a problem if the workload, or a successor with one of its images, starts on an empty claim instead.
+    """
     after = transition.after
     if not after.all(_CLAIM):
         return
-    used = _claims(filter(is_live, after.all("Pod")))
+    pods = list(filter(is_live, after.all("Pod")))
     written = (new for _, new, _ in transition.written if new and _is_job_or_pod(ObjectRef.of(new)))
-    awaited = _named_claims(obj for obj in (*after.all("CronJob"), *written) if not meta.deletion_timestamp(obj))
-    created = sorted(claim for claim in used | awaited if _is_empty(after.find(claim), transition))
-    for ref, claims in (*_left_by_replicas(transition, used), *_left_by_jobs_and_pods(transition, awaited)):
+    future = [_pod_of(obj) for obj in (*after.all("CronJob"), *written) if not meta.deletion_timestamp(obj)]
+    starts = [
+        (pod, claim) for pod in (*pods, *future) for claim in _claims([pod]) if _is_empty(after.find(claim), transition)
+    ]
+    leaving = (*_left_by_replicas(transition, _claims(pods)), *_left_by_jobs_and_pods(transition, _claims(future)))
+    for ref, claims in leaving:
         if left := sorted(claim.name for claim in claims if remaining(after, claim)):
-            fresh = [claim.name for claim in created if claim.namespace == ref.namespace]
-            details = (f"Pods start on new, empty claims: {listing(fresh)}.",) if fresh else ()
-            yield Entry("unused", ref, f"its data stays in claims that no pod uses any more: {listing(left)}", details)
+            message = f"its data stays in claims that no pod uses any more: {listing(left)}"
+            if fresh := sorted({claim.name for pod, claim in starts if _succeeds(transition, pod, ref)}):
+                detail = f"Pods start on new, empty claims: {listing(fresh)}."
+                report.problems.append(Entry("data", ref, message, (detail,)))
+            else:
+                report.notes.append(Entry("unused", ref, message))
+
+
+def _succeeds(transition: Transition, pod: JSONObject, workload: ObjectRef) -> bool:
+    """Whether ``pod`` is the workload's own, or takes over from it, as after a renaming."""
+    if meta.namespace(pod) != workload.namespace:
+        return False
+    if remaining(transition.after, workload):
+        return owner_of(transition.after, pod) == workload
+    former = transition.before.find(workload)
+    return former is not None and not _programs(_pod_of(former)).isdisjoint(_programs(pod))
+
+
+def _programs(pod: JSONObject) -> set[str]:
+    """Return what the pod's containers run. The images of one known database count as one program."""
+    return {known_image(one.image_name).names or one.image_name for one in containers(pod) if not one.is_init}
+
+
+def _pod_of(workload: JSONObject) -> JSONObject:
+    """Return a workload with the spec of its pods in place of its own."""
+    return workload | {"spec": template_of(workload)["spec"], "status": {}}
 
 
 def _left_by_replicas(transition: Transition, used: set[ObjectRef]) -> Iterator[tuple[ObjectRef, set[ObjectRef]]]:
@@ -161,18 +191,19 @@ def _is_job_or_pod(ref: ObjectRef) -> bool:
 
 
 def _named_claims(workloads: Iterable[JSONObject]) -> set[ObjectRef]:
-    return _claims(template_of(obj) | {"metadata": obj["metadata"]} for obj in workloads)
+    return _claims(map(_pod_of, workloads))
 
 
 def _is_empty(claim: JSONObject | None, transition: Transition) -> bool:
-    """Whether a claim is new, and has neither a data source nor a volume that existed before."""
+    """Whether a claim is new, and has neither a data source nor a volume that existed or that the change declares."""
     if (
         not claim
         or transition.before.find(ObjectRef.of(claim))
         or claim["spec"].keys() & {"dataSource", "dataSourceRef"}
     ):
         return False
-    return not transition.before.get("PersistentVolume", "", claim["spec"].get("volumeName", ""))
+    volume = ObjectRef("PersistentVolume", "", claim["spec"].get("volumeName", ""))
+    return not transition.before.find(volume) and volume not in transition.applied.written
 
 
 def _claims(pods: Iterable[JSONObject]) -> set[ObjectRef]:

@@ -36,7 +36,8 @@ def check(comparison: Comparison) -> Iterator[Harm]:
                 erased -= _erased_claims(comparison.before, old)
                 yield from _new_scripts(comparison, revision.ref, old, new)
             for claim in sorted(erased):
-                yield harm("data", revision.ref, f"{new.title} gets a command that can erase the data of claim {claim}")
+                message = f"{new.title} gets a command that can erase the data of claim {claim}"
+                yield harm("data", revision.ref, message, is_certain=True)
 
 
 def _mounted_files(state: State, container: Container) -> Iterator[tuple[str, ObjectRef, str]]:

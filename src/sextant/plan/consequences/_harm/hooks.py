@@ -20,4 +20,4 @@ def check(comparison: Comparison) -> Iterator[Harm]:
         if events and "before-hook-creation" in (delete_policies(new) or ["before-hook-creation"]):
             message = f"is a Helm hook ({listing(events)}), so every upgrade deletes it and creates it again"
             effect = "Its data is lost each time." if ref.kind == _CLAIM else "It gets no rolling update."
-            yield harm("data" if ref.kind == _CLAIM else "pods", ref, message, effect)
+            yield harm("data" if ref.kind == _CLAIM else "pods", ref, message, effect, is_certain=ref.kind == _CLAIM)

@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Collection, Iterator
-from posixpath import normpath
+from posixpath import join, normpath, relpath
 from typing import NamedTuple
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.known_images import POSTGRES, known_image
-from sextant._diagnosis.pods import Container, references, volume_source
+from sextant._diagnosis.pods import Container, containers, references, volume_source
 from sextant._diagnosis.snapshot import Snapshot as State
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
@@ -20,8 +20,7 @@ from sextant.plan.consequences._harm.startup import image_of, version_of
 _DATA_SETTING = re.compile(r"(?i)data$|(data|storage|db|tsdb|volume|log)[._-]?(dirs?|directory|path|folder)$")
 _MAIN_DATA_SETTING = re.compile(r"(?i)PGDATA|(?<!meta)(data|storage|tsdb)[._-]?(dirs?|directory|path|folder)$")
 _INITIAL_SETTING = re.compile(r"(POSTGRES|MYSQL|MARIADB|MONGO)\w*_(USER|USERNAME|DB|DATABASE|PASSWORD)$|.*CLUSTER_ID$")
-
-
+_POSTGRES_WITH_VERSIONED_FOLDER = 18
 _READ_ONLY_KINDS = ("configMap", "secret", "projected")
 _SYSTEM_FOLDERS = ("/etc", "/bin", "/sbin", "/lib", "/usr", "/usr/bin", "/usr/lib", "/usr/local/bin", "/etc/ssl/certs")
 
@@ -33,13 +32,23 @@ class Mount(NamedTuple):
     is_read_only: bool
 
 
+class _Change(NamedTuple):
+    """What happens to a container's data. It is a loss if the container no longer finds, opens or keeps that data."""
+
+    text: str
+    is_loss: bool = False
+
+
+class _Place(NamedTuple):
+    """A folder in a claim."""
+
+    claim: str
+    path: str
+
+
 def check(comparison: Comparison) -> Iterator[Harm]:
     for ref, old, new in comparison.kept_containers():
-        changes = list(_claim_changes(old, new))
-        if claims := sorted(_claims(old) & _claims(new)):
-            found = (*_program_changes(old, new), *_setting_changes(comparison, old, new))
-            changes += (f"{change}, on the existing data of claim {listing(claims)}" for change in found)
-        yield from (harm("data", ref, f"{new.title} {change}") for change in changes)
+        yield from _data_changes(comparison, ref, old, new)
         yield from _lost_mounts(comparison, ref, old, new)
         yield from (harm("setting", ref, f"{new.title} {change}") for change in _changed_mounts(old, new))
         yield from _other_credentials(comparison, ref, old, new)
@@ -69,40 +78,104 @@ def is_within(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
-def _claim_changes(old: Container, new: Container) -> Iterator[str]:
+def _data_changes(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
+    had, has = _data_places(comparison.before, old), _data_places(comparison.after, new)
+    stored = set(filter(None, had))
+    # None if either data folder is unknown. A mount may move together with the setting that names it.
+    keeps_place = stored <= has if stored and has else None
+    changes = list(_claim_changes(old, new, keeps_place=keeps_place))
+    if claims := sorted(_claims(old) & _claims(new)):
+        found = (
+            *_program_changes(old, new, holds_data=bool(stored), keeps_place=keeps_place),
+            *_setting_changes(comparison, old, new, is_moved=keeps_place is False),
+        )
+        changes += (
+            _Change(f"{text}, on the existing data of claim {listing(claims)}", is_loss) for text, is_loss in found
+        )
+    yield from (harm("data", ref, f"{new.title} {text}", is_certain=is_loss) for text, is_loss in changes)
+
+
+def _data_places(state: State, container: Container) -> set[_Place | None]:
+    """Return where the container's data folders lie, as far as they are known. None stands for one on no claim."""
+    mounts = mounts_of(container)
+    places: set[_Place | None] = set()
+    for folder in _data_folders(state, container):
+        outer = max((path for path in mounts if is_within(folder, path)), key=len, default="")
+        if outer and (mount := mounts[outer]).claim:
+            places.add(_Place(mount.claim, normpath(join(mount.sub_path, relpath(folder, outer)))))
+        else:
+            places.add(None)
+    return places
+
+
+def _data_folders(state: State, container: Container) -> list[str]:
+    """Return the data folders that the container's settings name, or else the default of a known image."""
+    settings = settings_of(state, container).items()
+    named = [value for one, value in settings if _MAIN_DATA_SETTING.search(one.name) and value.startswith("/")]
+    known, image = known_image(container.image_name), image_of(container)
+    if named or not known.format_digits:
+        return list(map(normpath, named))
+    if image and "bitnami" in image.path:
+        return [f"{path}/data" for path in mounts_of(container) if is_within(path, "/bitnami")]
+    if known is POSTGRES:
+        version = version_of(container)
+        is_versioned = version >= (_POSTGRES_WITH_VERSIONED_FOLDER,)
+        return [f"{known.data_folder}/{version[0]}/docker" if is_versioned else f"{known.data_folder}/data"]
+    return [known.data_folder] if known.data_folder else []
+
+
+def _claim_changes(old: Container, new: Container, *, keeps_place: bool | None) -> Iterator[_Change]:
     mounts = mounts_of(new)
+    in_use = {claim for one in containers(new.pod) if not one.is_init for claim in _claims(one)}
     for path, had in ((path, mount) for path, mount in mounts_of(old).items() if mount.claim and not old.is_init):
         has = mounts.get(path)
+        may_lose = not had.is_read_only and not keeps_place
+        is_dropped = may_lose and (had.claim not in in_use or keeps_place is False)
         if has and has.claim == had.claim and has.sub_path != had.sub_path:
-            yield f"mounts subPath {has.sub_path} of claim {had.claim} at {path}, but its data is in {had.sub_path}"
+            text = f"mounts subPath {has.sub_path} of claim {had.claim} at {path}, but its data is in {had.sub_path}"
+            yield _Change(text, may_lose)
         elif has and has.claim == had.claim and has.is_read_only and not had.is_read_only:
-            yield f"can no longer write to claim {had.claim} at {path}"
-        elif has and not has.claim:
-            yield f"has a volume of type {has.kind} at {path}, where it had claim {had.claim}"
+            yield _Change(f"can no longer write to claim {had.claim} at {path}")
+        elif has and not has.claim:  # a volume of another type, such as nfs, may hold the same files
+            text = f"has a volume of type {has.kind} at {path}, where it had claim {had.claim}"
+            yield _Change(text, is_dropped and has.kind in ("emptyDir", "ephemeral"))
         elif not has and (places := [place for place, mount in mounts.items() if mount.claim == had.claim]):
-            yield f"mounts claim {had.claim} at {listing(places)} instead of {path}, and may not find its data"
+            text = f"mounts claim {had.claim} at {listing(places)} instead of {path}, and may not find its data"
+            yield _Change(text, keeps_place is False)
         elif not has:
-            yield f"no longer mounts claim {had.claim} at {path}"
+            yield _Change(f"no longer mounts claim {had.claim} at {path}", is_dropped)
 
 
-def _program_changes(old: Container, new: Container) -> Iterator[str]:
+def _cannot_open(old: Container, new: Container) -> bool:
+    """Whether a database refuses the files of another major version. Most upgrade them, but only forwards."""
+    had, has = version_of(old), version_of(new)
+    skips_a_version = new.image_name.startswith("mongo") and has[0] > had[0] + 1
+    return known_image(new.image_name) is POSTGRES or has < had or skips_a_version
+
+
+def _program_changes(
+    old: Container, new: Container, *, holds_data: bool, keeps_place: bool | None
+) -> Iterator[_Change]:
+    """``holds_data`` is false where the image may be a mere client, as in a backup."""
     if new.is_init:
         return
     digits, images = known_image(new.image_name).format_digits, (image_of(old), image_of(new))
     if images[0] and images[1] and digits:
         if any(had != has for had, has in zip(version_of(old)[:digits], version_of(new), strict=False)):
-            yield f"changes the major version of {new.image_name} from {images[0].tag} to {images[1].tag}"
+            text = f"changes the major version of {new.image_name} from {images[0].tag} to {images[1].tag}"
+            yield _Change(text, holds_data and _cannot_open(old, new))
         elif ("bitnami" in images[0].path) != ("bitnami" in images[1].path):
-            yield f"changes from {images[0].path} to {images[1].path}, which has another layout"
+            text = f"changes from {images[0].path} to {images[1].path}, which has another layout"
+            yield _Change(text, holds_data and not keeps_place)
     had, has = security_of(old), security_of(new)
     is_handed_over = has.get("fsGroup") is not None and not digits  # a database insists on owning its files
     if had.get("runAsUser") != has.get("runAsUser") != 0 and not is_handed_over:
-        yield f"changes runAsUser from {had.get('runAsUser', 'unset')} to {has.get('runAsUser', 'unset')}"
+        yield _Change(f"changes runAsUser from {had.get('runAsUser', 'unset')} to {has.get('runAsUser', 'unset')}")
     elif "fsGroup" in had and "fsGroup" not in has:
-        yield "loses its fsGroup"
+        yield _Change("loses its fsGroup")
 
 
-def _setting_changes(comparison: Comparison, old: Container, new: Container) -> Iterator[str]:
+def _setting_changes(comparison: Comparison, old: Container, new: Container, *, is_moved: bool) -> Iterator[_Change]:
     before = settings_of(comparison.before, old)
     folders = [path for path, mount in mounts_of(old).items() if mount.claim]
     for setting, value in settings_of(comparison.after, new).items():
@@ -114,9 +187,10 @@ def _setting_changes(comparison: Comparison, old: Container, new: Container) -> 
             continue
         is_first = setting.name == "PGDATA" and not former and normpath(value) != f"{POSTGRES.data_folder}/data"
         if is_first or (was_stored and _DATA_SETTING.search(setting.name)):
-            yield f"moves its data folder ({setting}) from {former or 'the default'} to {value or 'the default'}"
+            text = f"moves its data folder ({setting}) from {former or 'the default'} to {value or 'the default'}"
+            yield _Change(text, is_moved and bool(_MAIN_DATA_SETTING.search(setting.name)))
         elif former and known_image(new.image_name).format_digits and _INITIAL_SETTING.match(setting.name):
-            yield f"changes {setting}, which only sets up an empty database"
+            yield _Change(f"changes {setting}, which only sets up an empty database")
 
 
 def _unstored_data(state: State, container: Container) -> Iterator[str]:
