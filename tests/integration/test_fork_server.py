@@ -1,6 +1,7 @@
 """Short commands give the same result from the fork server as from their own process."""
 
 import contextlib
+import fcntl
 import json
 import os
 import shutil
@@ -94,6 +95,19 @@ def test_a_command_has_its_callers_environment_and_umask_and_leaves_nothing(comm
     assert commands.was_warm
     assert "a:none" in (commands.folder / "merged.yaml").read_text()
     assert (commands.folder / "merged.yaml").stat().st_mode & 0o777 == 0o640
+
+
+def test_the_callers_lock_is_free_as_soon_as_the_command_has_ended(commands):
+    with (commands.folder / "lock").open("w") as probe:
+        for _ in range(20):
+            with (commands.folder / "lock").open("w") as held:
+                fcntl.flock(held, fcntl.LOCK_EX)
+                line, environment = commands.line("get namespace default -o name", ""), commands.cluster.environment
+                client = subprocess.Popen(line, env=environment, pass_fds=[held.fileno()], stdout=subprocess.DEVNULL)
+            assert client.wait() == 0
+            fcntl.flock(probe, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(probe, fcntl.LOCK_UN)
+            assert commands.was_warm
 
 
 @pytest.mark.parametrize("source", ["-", "/dev/stdin", "<(cat map.json)"])

@@ -179,9 +179,18 @@ def _finish(code: int, held: _Held, channel: int) -> NoReturn:
         code = _FAILED_LAST_FLUSH
         with contextlib.suppress(OSError):
             os.write(2, f"error: {error}\n".encode())
-    os.closerange(0, 3)  # their readers wait for that
+    _let_go(channel)
     os.write(channel, protocol.ENDED + bytes([code % 256]))
     os._exit(code)
+
+
+def _let_go(channel: int) -> None:
+    """Give up all that the caller's next step may need: the ends of pipes, locks, and a folder to unmount."""
+    for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 - only the names count
+        if int(name) != channel:
+            with contextlib.suppress(OSError):  # the listing's own is closed already
+                os.close(int(name))
+    os.chdir("/")
 
 
 def _guard(hand_back: HandBack, held: _Held) -> Callable[[str, tuple[Any, ...]], None]:
