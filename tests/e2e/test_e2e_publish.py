@@ -44,12 +44,13 @@ s = socket.socket(type=socket.SOCK_DGRAM); s.settimeout(2); s.bind(('', 40000));
 s.send(b'?'); print(s.recv(99).decode())"""
 FIREWALL = """table ip filter {
   chain FORWARD { type filter hook forward priority 0; policy drop; ct state established,related accept; }
+  chain INPUT { type filter hook input priority 0; policy drop; iifname { "lo", "eth0" } accept; }
 }"""
 
 
 @pytest.fixture(scope="module")
 def lan(tmp_path_factory):
-    """The two nodes and the client. The first node's firewall forwards nothing, as ufw's does."""
+    """The two nodes and the client. The first node's firewall forwards nothing, and accepts nothing from pods."""
     with contextlib.ExitStack() as stack:
         switch, machines = stack.enter_context(network_namespace()), []
         subprocess.run([*switch, "ip", "link", "add", "lan", "up", "type", "bridge"], check=True)

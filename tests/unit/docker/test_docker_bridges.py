@@ -11,7 +11,7 @@ from sextant._docker.container import Endpoint
 from sextant._docker.networks.bridges import Bridges, remove_bridges, set_default_route
 from sextant._docker.networks.ipam import Pool
 from sextant._docker.networks.network import Network
-from sextant._docker.networks.rules import GatewayPort
+from sextant._docker.networks.rules import GatewayPort, PublicPort
 from sextant.foundation.netns import open_socket
 from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
 from tests.support.hosts import (
@@ -110,3 +110,37 @@ async def test_bridges_work_beside_dockers_firewall_and_leave_nothing(tmp_path, 
     assert "-A DOCKER-USER -i sextant-dk+ -j ACCEPT" in sh(listing)
     await remove_bridges()
     assert sh(listing) == before
+
+
+@needs_peer("iptables-nft")
+@on_own_host
+async def test_the_hosts_firewall_holds_for_containers(tmp_path):
+    uplink(tmp_path)
+    sh("iptables-nft -P INPUT DROP; nft insert rule ip filter INPUT iifname '\"sextant-dk*\"' counter accept")
+    web = await container_at(Bridges([], 1500), tmp_path, "10.5.1.2")
+    assert not arrives(web, "10.5.1.1", None)
+    assert not arrives(web, "192.0.2.2", None)
+    with listening(None, 53) as resolver, listening(web, 0) as server:
+        assert caller_seen(web, "10.5.1.1", resolver)
+        assert caller_seen(Path("/proc/thread-self/ns/net"), "10.5.1.2", server)
+
+
+@pytest.mark.parametrize("host_ip", ["0.0.0.0", "192.0.2.2"])
+@on_own_host
+async def test_a_public_port_keeps_the_address_of_an_outside_client(tmp_path, host_ip):
+    router = uplink(tmp_path)
+    sh("echo 1 >/proc/sys/net/ipv4/ip_forward")
+    sh("ip route add default via 192.0.2.2", router)
+    bridges = Bridges([], 1500)
+    bridges.public_ports["web"] = [PublicPort("tcp", host_ip, 18081, "10.5.1.2", 8080)]
+    web = await container_at(bridges, tmp_path, "10.5.1.2")
+    with listening(web, 8080) as server:
+        with open_socket(router, socket.AF_INET, socket.SOCK_STREAM) as client:
+            client.settimeout(5)
+            client.connect(("192.0.2.2", 18081))
+            accepted, (peer, _) = server.accept()
+            accepted.close()
+        assert peer == "192.0.2.1"
+        with open_socket(router, socket.AF_INET, socket.SOCK_STREAM) as client:
+            client.settimeout(0.3)
+            assert client.connect_ex(("10.5.1.2", 8080)), "only the published port leads there"

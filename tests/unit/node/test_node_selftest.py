@@ -62,7 +62,12 @@ async def test_a_healthy_host_passes_and_the_probes_take_no_pods_address(layout,
     ("table", "hook", "rules", "words"),
     [
         ("inet firewalld", "forward", "reject with icmpx admin-prohibited", ["a Service fails", "--zone=trusted"]),
-        ("inet filter", "input", "reject", ["cluster DNS at 10.96.0.10", "refuses", "'iifname sextant0 accept'"]),
+        (
+            "inet filter",
+            "input",
+            "reject",
+            ["cluster DNS at 10.96.0.10", "refuses", "'iifname sextant0 meta mark and 0x40"],
+        ),
         ("ip office", "forward", "tcp dport 1-1023 reject", ["a Service fails", "may refuse"]),
     ],
 )

@@ -43,6 +43,8 @@ class Bridges:
         """The networks that have a bridge, by ID."""
         self.ports: dict[str, list[rules.GatewayPort]] = {}
         """By container ID. A change takes effect with ``write_rules``."""
+        self.public_ports: dict[str, list[rules.PublicPort]] = {}
+        """The same for the ports that other machines reach."""
         self._default_mtu = default_mtu
         self._seal = TableSeal(rules.TABLE)
         self._written = rules.REMOVAL
@@ -81,7 +83,8 @@ class Bridges:
     async def write_rules(self) -> None:
         async with self._writing:
             ports = [port for ports in self.ports.values() for port in ports]
-            script = rules.ruleset(self.networks.values(), ports, self.cluster, self._pods())
+            public = [port for ports in self.public_ports.values() for port in ports]
+            script = rules.ruleset(self.networks.values(), ports, self.cluster, self._pods(), public)
             is_lost = bool(self.networks) and (not is_in_kernel(rules.TABLE) or self._seal.is_broken())
             if script != self._written or is_lost:
                 with self._seal.writing():

@@ -14,11 +14,15 @@ from typing import NamedTuple
 
 from sextant._docker.networks.network import Network
 from sextant.api._docker_networks import BRIDGES
-from sextant.api.hostports import OTLP_PORTS
+from sextant.api.hostports import EVERY_ADDRESS, OTLP_PORTS
+from sextant.foundation._firewall_mark import ADMIT, MARKING_HOOK, admit_answers
 
 TABLE = "inet sextant_docker"
 REMOVAL = f"table {TABLE}\ndelete table {TABLE}\n"
 _LOOPBACK = IPv4Network("127.0.0.0/8")
+_DNS_PORT = 53
+_OF_THE_CLUSTER = '"sextant*"'
+"""The links of containers, pods and further nodes."""
 
 
 class GatewayPort(NamedTuple):
@@ -34,6 +38,16 @@ class GatewayPort(NamedTuple):
     serves_pods: bool = False
 
 
+class PublicPort(NamedTuple):
+    """A port that is published at ``host_ip``, an IPv4 address that other machines reach, or at all of them."""
+
+    protocol: str
+    host_ip: str
+    host_port: int
+    address: str
+    port: int
+
+
 class PodNetwork(NamedTuple):
     """The node's pod bridge with its address, and the IPs of the containers that may pass to and from the cluster."""
 
@@ -47,6 +61,7 @@ def ruleset(
     ports: Collection[GatewayPort],
     cluster: Iterable[IPv4Network],
     pods: PodNetwork | None = None,
+    public: Collection[PublicPort] = (),
 ) -> str:
     """Return the script that replaces the table. ``cluster`` has the ranges of pods and Services."""
     if not networks:
@@ -54,6 +69,7 @@ def ruleset(
     ours = f'"{BRIDGES}"'
     gateways = _set(pool.bridge_address.ip for network in networks for pool in network.pools)
     internal = [network.bridge for network in networks if network.is_internal]
+    public_accepts = [f"iifname != {_OF_THE_CLUSTER} {_is_translated_to(port)} accept" for port in public]
     chains = {
         **_cluster_chains(pods, internal),
         "closed_ranges": [
@@ -67,6 +83,19 @@ def ruleset(
         "published": ["type nat hook prerouting priority -105", f"iifname {ours} ip daddr {gateways} goto ports"],
         # Testcontainers connects to the gateway if the machine is itself a container, as in many CI jobs.
         "published_locally": ["type nat hook output priority -105", f"ip daddr {gateways} goto ports"],
+        # Other machines' clients keep their addresses. The listener would show them to a server as its gateway.
+        "public": [
+            "type nat hook prerouting priority -95",
+            f"iifname {_OF_THE_CLUSTER} accept",
+            "fib daddr type != local accept",
+            f"ip daddr {_LOOPBACK} accept",
+            *map(_public_translation, public),
+        ],
+        "own_ports": [
+            MARKING_HOOK,
+            *admit_answers(BRIDGES),
+            f"iifname {ours} ip daddr {gateways} meta l4proto {{ tcp, udp }} th dport {_DNS_PORT} {ADMIT}",
+        ],
         # Network policies trust source addresses, and a container may have raw sockets.
         "own_source": [*(f'iifname "{one.bridge}" ip saddr {_subnets(one)} return' for one in networks), "drop"],
         "input": [
@@ -84,12 +113,14 @@ def ruleset(
             f"oifname != {ours} accept",
             "ct state established,related accept",
             f"iifname {ours} ct status dnat ct original ip daddr {gateways} accept",
+            *public_accepts,
             "jump from_cluster",
             "drop",
         ],
         "postrouting": [
             "type nat hook postrouting priority 100",
             *([f'oifname "{pods.bridge}" accept'] if pods else []),
+            *(f"fib saddr type != local {rule}" for rule in public_accepts),
             f"oifname {ours} ct status dnat masquerade",  # or the reply could take a way that does not translate it
             *(f"ip saddr {_subnets(one)} oifname != {ours} masquerade" for one in networks if one.is_masqueraded),
         ],
@@ -114,6 +145,16 @@ def _cluster_chains(pods: PodNetwork | None, internal: Iterable[str]) -> dict[st
 
 def _translation(port: GatewayPort) -> str:
     return f"{port.protocol} dport {port.host_port} dnat ip to {port.address}:{port.port}"
+
+
+def _public_translation(port: PublicPort) -> str:
+    destination = "" if port.host_ip == EVERY_ADDRESS else f"ip daddr {port.host_ip} "
+    return f"{destination}{port.protocol} dport {port.host_port} dnat ip to {port.address}:{port.port}"
+
+
+def _is_translated_to(port: PublicPort) -> str:
+    target = f"ip daddr {port.address} {port.protocol} dport {port.port}"
+    return f"{target} ct status dnat ct original proto-dst {port.host_port}"
 
 
 def _translations_for_pods(pods: PodNetwork | None, ports: Iterable[GatewayPort]) -> list[str]:

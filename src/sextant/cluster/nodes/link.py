@@ -15,6 +15,7 @@ from pathlib import Path
 
 from sextant.cluster.nodes.members import FurtherNode
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings
+from sextant.foundation._firewall_mark import ADMIT, MARKING_HOOK, admit_answers
 from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
@@ -160,7 +161,14 @@ def _rules(first: ClusterSettings, uplinks: Sequence[str]) -> str:
     CNI plug-ins connect pods by links of any name. Before they route the pods' range, an uplink leads to it too.
     """
     not_uplink = "".join(f'iifname != "{link}" ' for link in uplinks)
+    answers = "\n  ".join(admit_answers(NODES_LINK))
     return f"""{_REMOVAL}table {_TABLE} {{
+ chain own_ports {{
+  {MARKING_HOOK}
+  {answers}
+  iifname "{NODES_LINK}" udp dport {tunnel.PORT} {ADMIT}
+  iifname "{NODES_LINK}" tcp dport {first.port} {ADMIT}
+ }}
  chain prerouting {{
   type filter hook prerouting priority -110
   iifname {{ "lo", "{NODES_LINK}", "{POD_BRIDGE}", "{tunnel.LINK}" }} accept

@@ -30,6 +30,7 @@ def network_config(settings: ClusterSettings) -> NodeNetworkConfig:
         has_dns=CLUSTER_DNS not in settings.disabled,
         has_network_policy=NETWORK_POLICY not in settings.disabled,
         has_load_balancer=SERVICE_LB not in settings.disabled,
+        machine_ports=(settings.port, settings.kubelet_port),
     )
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.foundation import sysctls
+from sextant.foundation._firewall_mark import MARK
 from sextant.foundation._remedies import with_remedy
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, BRIDGE_SYSCTL, is_loaded
 from sextant.foundation.programs import ProgramError, output_of
@@ -63,13 +64,13 @@ async def _examine(hook: str, bridge: str, pod_cidr: str) -> Cause:
         return Cause(f"the host has no route to the pod range {pod_cidr}", remedy, is_evident=True)
     closed, selective = await _refusing_chains(hook, bridge)
     if closed:
-        return _firewall_cause(closed, "refuses", bridge)._replace(is_evident=True)
+        return _firewall_cause(closed, "refuses", hook, bridge)._replace(is_evident=True)
     if hook == "forward" and not is_loaded(BRIDGE_NETFILTER):
         return Cause(f"the kernel module {BRIDGE_NETFILTER} is not loaded", f"modprobe {BRIDGE_NETFILTER}")
     if hook == "forward" and not sysctls.is_on(BRIDGE_SYSCTL):
         return Cause("bridged packets bypass netfilter", f"sysctl -w {BRIDGE_SYSCTL.replace('/', '.')}=1")
     if selective:
-        return _firewall_cause(selective, "may refuse", bridge)
+        return _firewall_cause(selective, "may refuse", hook, bridge)
     if _has_legacy_tables():
         return Cause("rules of iptables-legacy may refuse the packets", "see 'iptables-legacy-save'")
     return Cause("no cause was found", f"see 'nft list ruleset' and 'ip address show {bridge}', or restart the cluster")
@@ -79,13 +80,13 @@ def _has_legacy_tables() -> bool:
     return _LEGACY_TABLES.exists() and bool(_LEGACY_TABLES.read_text())
 
 
-def _firewall_cause(chains: list[str], verb: str, bridge: str) -> Cause:
+def _firewall_cause(chains: list[str], verb: str, hook: str, bridge: str) -> Cause:
     text = f"the firewall {verb} the packets in {' or '.join(chains)}"
     if chains[0].startswith("table inet firewalld"):
         return Cause(text, f"firewall-cmd --zone=trusted --change-interface={bridge}")
-    return Cause(
-        text, f"put the rules 'iifname {bridge} accept' and, to forward, 'oifname {bridge} accept' first there"
-    )
+    if hook == "input":
+        return Cause(text, f"put the rule 'iifname {bridge} meta mark and {MARK:#x} != 0 accept' first there")
+    return Cause(text, f"put the rules 'iifname {bridge} accept' and 'oifname {bridge} accept' first there")
 
 
 async def _refusing_chains(hook: str, bridge: str) -> tuple[list[str], list[str]]:

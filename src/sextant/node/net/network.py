@@ -31,6 +31,7 @@ from sextant.node.dns.component import ClusterDNS
 from sextant.node.dns.forward import DNS_PORT, SocketOpener, free_socket, host_socket
 from sextant.node.net import policyrules, tunnel
 from sextant.node.net._host_endpoints import admission_rules
+from sextant.node.net._own_ports import own_ports_chain
 from sextant.node.net.boundary import collector_chains
 from sextant.node.net.forwarder import PortForwarder
 from sextant.node.net.monitor import ServiceMonitor
@@ -88,6 +89,8 @@ class NodeNetworkConfig:
     """Whether the node serves cluster DNS. Pods get ``dns_address`` in any case, for a server in the cluster."""
     has_network_policy: bool = True
     has_load_balancer: bool = True
+    machine_ports: tuple[int, ...] = ()
+    """The cluster's TCP ports that the host's firewall must let containers reach at any address."""
 
 
 def bridge_listeners(
@@ -340,7 +343,7 @@ class NodeNetwork:
         wanted = table_of(
             ports, service_cidr=self._config.service_cidr, node_name=self._node_name, pod_cidr=self._config.pod_cidr
         )
-        wanted = replace(wanted, chains={**wanted.chains, **self._boundary(ports)})
+        wanted = replace(wanted, chains={**wanted.chains, **self._boundary(ports), "own_ports": self._own_ports(ports)})
         took = self._host.clock.monotonic() - began
         self._settle = min(max(SETTLE_SECONDS, took * SETTLE_FACTOR), MAX_SETTLE_SECONDS)
         if self._table is None or self._seal.is_broken():
@@ -356,6 +359,11 @@ class NodeNetwork:
             await self._forget_flows(flows)
         self._flows = flows
         await self._route_services()
+
+    def _own_ports(self, ports: Sequence[ServicePort]) -> list[str]:
+        networks = self._port_guard.ownership.networks if self._port_guard else {}
+        pod_ranges = [network for network, use in networks.items() if use == "pods"]
+        return own_ports_chain(self._config.gateway, self._config.machine_ports, ports, self._pods(), pod_ranges)
 
     def _boundary(self, ports: Sequence[ServicePort]) -> dict[str, list[str]]:
         if self._port_guard is None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation import sysctls
+from sextant.foundation._firewall_mark import CLEARING_HOOK, MARK, MARKING_HOOK, admit_answers
 from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
@@ -109,7 +110,7 @@ class BridgeNetwork:
         try:
             for link in self._links():
                 if await let_through(link):
-                    logger.info("the machine's firewall now accepts the packets of %s", link)
+                    logger.info("the machine's firewall now lets the pods of %s through", link)
             self._firewall_problem = ""
         except OSError as problem:
             if str(problem) != self._firewall_problem:
@@ -182,7 +183,10 @@ class BridgeNetwork:
         return self._is_filtered
 
     async def _write_rules(self) -> None:
-        """Replace the bridge's table. It also clamps the MSS to each route's MTU, for a VPN that comes up later."""
+        """Replace the bridge's table. It also clamps the MSS to each route's MTU, for a VPN that comes up later.
+
+        A packet from the tunnel loses the firewall's mark first, which it has from the packet that has carried it.
+        """
         network, bridge = self.pool.network, self.config.name
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
         # a pod that calls its own host port would not answer its own address by way of the node
@@ -191,6 +195,7 @@ class BridgeNetwork:
         if not self._note_filtering():
             # the endpoint's reply would cross the bridge untranslated; this leads it back through the node
             hairpins += f'\n  ip saddr {network} oifname "{bridge}" ct status dnat masquerade'
+        answers = "\n  ".join(rule for link in (bridge, self.config.tunnel) for rule in admit_answers(link))
         ruleset = f"""
 table ip {self.table}
 delete table ip {self.table}
@@ -212,6 +217,14 @@ table ip {self.table} {{
  chain input {{
   type filter hook input priority 0
   iifname "{bridge}" ip daddr 127.0.0.0/8 ct state != {{ established, related }} drop
+ }}
+ chain unmark {{
+  {CLEARING_HOOK}
+  iifname "{self.config.tunnel}" meta mark set meta mark and {0xFFFFFFFF ^ MARK:#x}
+ }}
+ chain answers {{
+  {MARKING_HOOK}
+  {answers}
  }}
  chain prerouting {{
   type nat hook prerouting priority -100
