@@ -12,6 +12,7 @@ import msgspec
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.foundation import _presence
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation._secrets import MASK, split_login
 from sextant.foundation.errors import SextantError, one_sentence
@@ -44,10 +45,10 @@ class _Saved(msgspec.Struct):
 def load(layout: Layout) -> dict[str, str]:
     """Return the saved variables, by their names in upper case."""
     file = layout.root / FILE_NAME
-    try:
-        saved = msgspec.json.decode(file.read_bytes(), type=_Saved)
-    except FileNotFoundError:
+    if (content := _presence.read_settings(file)) is None:
         return {}
+    try:
+        saved = msgspec.json.decode(content, type=_Saved)
     except msgspec.DecodeError as error:
         raise SextantError(f"{file}: {error}: delete it, and set the proxy and CA variables again") from error
     return {name: value for name, value in saved.variables.items() if name in _VARIABLES}

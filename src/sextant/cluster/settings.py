@@ -14,6 +14,7 @@ import msgspec
 from sextant.cluster._old_defaults import CURRENT_DEFAULTS, OLD_DEFAULTS, is_of_old_release
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockHeldError, write_if_changed
 
@@ -182,7 +183,7 @@ def save_settings(layout: Layout, settings: ClusterSettings) -> None:
 
 def load_settings(layout: Layout) -> ClusterSettings | None:
     """Load the settings saved by the last ``sextant up``, or return None if there are none."""
-    if not layout.cluster_file.exists():
+    if not _presence.exists(layout.cluster_file):
         return None
     saved = layout.cluster_file.read_bytes()
     settings = msgspec.json.decode(saved, type=ClusterSettings)
@@ -209,7 +210,7 @@ def lock_holder(path: Path) -> int | None:
 
     The lock is checked because a pid file alone can be stale.
     """
-    if not path.exists():
+    if not _presence.exists(path):
         return None
     with path.open("r+") as file:
         return int(file.read().strip() or 0) if _is_held(file.fileno()) else None

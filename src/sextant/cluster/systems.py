@@ -180,7 +180,7 @@ def _mesh(layout: Layout) -> list[str]:
         *(["--discovery-address=istiod.kube-system.svc:15012"] if settings.is_shared else []),
         *_election(layout),
         *(["--existing-crds-only"] if MESH_CRDS in settings.disabled else []),
-        *(["--config", str(file)] if _presence.exists(file) else []),
+        *([] if _presence.is_absent(file) else ["--config", str(file)]),
     ]
 
 
@@ -427,7 +427,7 @@ def _registered(name: str) -> Callable[[Layout], list[str]]:
 
     def arguments(layout: Layout) -> list[str]:
         file = layout.root / f"{name}.yaml"
-        return ["run", name, *(["--config", str(file)] if _presence.exists(file) else [])]
+        return ["run", name, *([] if _presence.is_absent(file) else ["--config", str(file)])]
 
     return arguments
 

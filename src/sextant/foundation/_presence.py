@@ -53,6 +53,14 @@ def has_settings(file: Path) -> bool:
     return read_settings(file) is not None
 
 
+def is_absent(file: Path) -> bool:
+    """Return whether there is truly no settings file, for a caller that leaves any error to the file's reader."""
+    try:
+        return not has_settings(file)
+    except ConfigError:
+        return False
+
+
 def why_dangling(path: Path) -> str | None:
     """Describe the link that leads nowhere, if ``path`` or a folder above it is one."""
     for place in (path, *path.parents):
@@ -62,6 +70,16 @@ def why_dangling(path: Path) -> str | None:
     return None
 
 
+def entries(folder: Path, pattern: str = "*") -> list[Path]:
+    """Return what matches ``pattern`` directly in ``folder``, sorted. An absent folder has nothing.
+
+    Raises:
+        OSError: it cannot be listed.
+
+    """
+    return sorted(path for path in folder.iterdir() if path.match(pattern)) if is_dir(folder) else []
+
+
 def walk(folder: Path) -> Iterator[Path]:
     """Yield everything below ``folder``, in no set order. As with ``rglob("*")``, links to folders are not entered.
 
@@ -69,12 +87,13 @@ def walk(folder: Path) -> Iterator[Path]:
         OSError: a folder cannot be listed. That goes for ``folder`` itself, also if it is absent.
 
     """
-    for parent, folders, files in folder.walk(on_error=_raise):
+    for parent, folders, files in folder.walk(on_error=fail):
         for name in (*folders, *files):
             yield parent / name
 
 
-def _raise(error: OSError) -> None:
+def fail(error: OSError) -> None:
+    """Make a walk raise for a folder that it cannot list."""
     raise error
 
 

@@ -9,7 +9,6 @@ from typing import Annotated, Literal
 import msgspec
 
 from sextant.apimachinery.quantity import Quantity
-from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.go.durations import parse_seconds
 from sextant.node.pod.resources import amount
@@ -67,7 +66,7 @@ def read_kubelet_configuration(file: Path) -> KubeletConfiguration:
         ConfigError: a field is unsupported or invalid.
 
     """
-    given = read_mapping(file) if _presence.exists(file) else {}
+    given = read_mapping(file, missing_ok=True)
     known = _Document.__struct_encode_fields__
     if others := [str(key) for key in given if key not in ("apiVersion", "kind", *known)]:
         raise ConfigError(f"{file}: not supported: {', '.join(others)} (valid values: {', '.join(known)})")

@@ -64,7 +64,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _run(given: argparse.Namespace, serve: Serve) -> int:
-    is_read = given.shown != "default" and (given.config or _presence.exists(CONFIG_FILE))
+    is_read = given.shown != "default" and (given.config or _presence.has_settings(CONFIG_FILE))
     document = read_document(given.config or CONFIG_FILE) if is_read else {}
     stated = take(document, "debug.level", "")
     if (level := _LEVELS.get(given.log_level or stated or "info")) is None:

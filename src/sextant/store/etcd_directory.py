@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation import _presence
 from sextant.foundation._platform import locks
 from sextant.foundation.bbolt import Database, DatabaseError
 from sextant.foundation.clock import VirtualClock
@@ -57,7 +58,7 @@ def adopt(directory: Path, wal: Path | None = None) -> None:
     member = directory / ETCD_MEMBER
     retired = _refuse_two_stores(directory)
     database = member / "snap" / "db"
-    if not database.exists():
+    if not _presence.exists(database):
         raise AdoptionError(f"{member} is an etcd's, but {database} is missing")
     with _locked(database), tempfile.TemporaryDirectory(dir=directory, prefix=SCRATCH_PREFIX) as scratch:
         contents, log = _read(member, database, wal)
@@ -134,7 +135,7 @@ def _read(
 ) -> tuple[Contents, RaftLog]:
     """Read an etcd member's data: the contents of its database, and the WAL entries not yet applied to it."""
     index, alarms = _settings(database)
-    if wal is None or not any(wal.glob("*.wal")):
+    if wal is None or not _presence.entries(wal, "*.wal"):
         wal = member / "wal"
     log = read_raft_log(wal, member / "snap", index, with_uncommitted=with_uncommitted)
     contents = read_backup(database)

@@ -3,6 +3,7 @@
 from importlib import import_module
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.clock import Clock
 from sextant.store._etcd_guard import keep_etcd_out
 from sextant.store.disk.segment import OLDER_STORE
@@ -23,10 +24,10 @@ class FileLog(SegmentLog):
 
     def _open_files(self) -> None:
         # the converters are loaded only by the one start that needs them
-        if (self._directory / ETCD_MEMBER).exists():
+        if _presence.exists(self._directory / ETCD_MEMBER):
             import_module("sextant.store.etcd_directory").adopt(self._directory, self._etcd_wal)
         keep_etcd_out(self._directory)
-        if (self._directory / OLDER_STORE).exists():
+        if _presence.exists(self._directory / OLDER_STORE):
             import_module("sextant.store.disk.sqlite_upgrade").upgrade_sqlite(self._directory / OLDER_STORE)
         super()._open_files()
 

@@ -9,6 +9,7 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.foundation import _presence
 from sextant.foundation.bbolt import Database
 from sextant.store.disk.frame import Frame, decode_rows
 from sextant.store.disk.segment import HEADER_BYTES, OLDER_STORE, Segment, open_segment
@@ -87,7 +88,7 @@ def _opened(path: Path) -> list[Segment]:
     while True:
         segments: list[Segment] = []
         try:
-            for file in sorted(path.glob("*.log")):
+            for file in _presence.entries(path, "*.log"):
                 segment = open_segment(file, os.O_RDONLY)
                 if not segments or not segments[-1].header.has_replaced(segment.header):
                     segments.append(segment)

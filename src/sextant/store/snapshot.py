@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO, Any
 
+from sextant.foundation import _presence
 from sextant.foundation._platform.files import create, sync
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
@@ -110,7 +111,7 @@ def restore(
 
 def remains_of_store(directory: Path) -> list[Path]:
     """Return the store files, complete or partial, in ``directory``, excluding etcd's data."""
-    return [path for name in ("*.log", "mark", OLDER_STORE) for path in sorted(directory.glob(name))]
+    return [path for name in ("*.log", "mark", OLDER_STORE) for path in _presence.entries(directory, name)]
 
 
 def advance_revision(log: Log, revisions: int) -> int:

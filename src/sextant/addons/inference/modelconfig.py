@@ -16,6 +16,7 @@ from google.protobuf import text_format
 from sextant.addons.inference.errors import InferenceError
 from sextant.addons.inference.messages import message
 from sextant.addons.inference.tensors import TensorType
+from sextant.foundation import _presence
 
 PLATFORM = "onnxruntime_onnx"
 BACKEND = "onnxruntime"
@@ -100,7 +101,7 @@ def _translated(shape: tuple[int, ...], source: tuple[int, ...], target: tuple[i
 
 def read_config(file: Path) -> Any:
     """Read and validate a ``ModelConfig`` message. Without the file, all versions of the model are served."""
-    if not file.exists():
+    if not (_presence.exists(file) or file.is_symlink()):
         return message("ModelConfig")(version_policy={"all": {}})
     if not file.is_file() or file.stat().st_size > MAX_FILE_BYTES:
         raise InferenceError(f"{file} is not a file of at most {MAX_FILE_BYTES} bytes")

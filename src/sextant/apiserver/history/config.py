@@ -7,7 +7,6 @@ from typing import Annotated, Final
 
 import msgspec
 
-from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.go.durations import parse_seconds
 
@@ -46,7 +45,7 @@ def read_history_config(file: Path) -> HistoryConfig | None:
 
     """
     try:
-        settings = msgspec.convert(read_mapping(file) if _presence.exists(file) else {}, _Settings)
+        settings = msgspec.convert(read_mapping(file, missing_ok=True), _Settings)
     except msgspec.ValidationError as error:
         raise ConfigError(f"{file}: {error}") from error
     config = HistoryConfig(file.parent / _DIRECTORY, parse_seconds(settings.retention), settings.max_size_mib * _MIB)

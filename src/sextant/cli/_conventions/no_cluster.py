@@ -7,6 +7,7 @@ import click
 from sextant.cli._linux_only import is_linux
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 
 
 def no_cluster(layout: Layout) -> str:
@@ -15,14 +16,14 @@ def no_cluster(layout: Layout) -> str:
 
 def require_kubeconfig(layout: Layout) -> Path:
     """Return the cluster's kubeconfig, and raise if no cluster was ever started in the data directory."""
-    if not layout.kubeconfig.exists():
+    if not _presence.exists(layout.kubeconfig):
         raise click.ClickException(no_cluster(layout))
     return layout.kubeconfig
 
 
 def require_data(layout: Layout) -> None:
     """Raise if the data directory is missing or empty. Whether a part of a cluster is lost is for the caller to say."""
-    if not any(layout.root.glob("*")):
+    if not _presence.entries(layout.root):
         raise click.ClickException(no_cluster(layout))
 
 

@@ -77,8 +77,17 @@ def _sources(name: str, *, recursive: bool) -> list[str]:
         return [name]
     if not _presence.is_dir(path):
         raise ManifestError(f'the path "{name}" does not exist')
-    every = path.rglob("*") if recursive else path.iterdir()
-    return [str(path) for path in sorted(every) if path.suffix in SUFFIXES and _presence.is_file(path)]
+    return manifest_files(path, recursive=recursive)
+
+
+def manifest_files(folder: Path, *, recursive: bool) -> list[str]:
+    """Return the manifests in a folder, sorted. Raises if a part cannot be listed, or a link to one leads nowhere."""
+    every = _presence.walk(folder) if recursive else folder.iterdir()
+    named = [path for path in sorted(every) if path.suffix in SUFFIXES]
+    for path in named:
+        if not path.name.startswith(".#") and (cause := _presence.why_dangling(path)):  # not an editor's lock
+            raise ManifestError(f'the path "{path}" cannot be read: {cause}')
+    return [str(path) for path in named if _presence.is_file(path)]
 
 
 def _read(name: str, *, recursive: bool) -> Iterator[Manifest]:

@@ -45,7 +45,7 @@ def carry_removals(present: Booted, layout: Layout, saved: Booted, source: Layou
 
 def _ciphers(root: Path) -> list[Cipher]:
     file = root / "encryption.yaml"
-    return read_encryption_config(file).ciphers_of("", "configmaps") if _presence.exists(file) else []
+    return read_encryption_config(file).ciphers_of("", "configmaps") if _presence.has_settings(file) else []
 
 
 def _read_record(store: Booted, root: Path) -> JSONObject | None:

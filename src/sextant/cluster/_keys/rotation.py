@@ -77,7 +77,7 @@ def require_successor(layout: Layout, keys: KeySet) -> None:
 
 
 def _present_files(layout: Layout) -> dict[str, bytes]:
-    if _presence.exists(layout.root / _ENCRYPTION):
+    if _presence.has_settings(layout.root / _ENCRYPTION):
         read_encryption_config(layout.root / _ENCRYPTION)  # raises if it is malformed
     names = [name for name in KEY_FILES if _presence.exists(layout.root / name)]
     settings = load_settings(layout)

@@ -70,7 +70,7 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
     """
     file = layout.root / OVERRIDES_FILE
     overrides = {}
-    for name, entry in (config.read_mapping(file) if _presence.exists(file) else {}).items():
+    for name, entry in config.read_mapping(file, missing_ok=True).items():
         try:
             overrides[name] = msgspec.convert(entry, Override)
         except msgspec.ValidationError as error:
@@ -96,7 +96,7 @@ def profile_of(
     for directory in (*own, layout.allowed_users):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = layout.root / (declared.configuration or f"{system.name}.yaml")
-    if file.parent in own and not file.exists():
+    if file.parent in own and not _presence.has_settings(file):
         file.touch(mode=0o600)  # or the system could write it, and so name any path
     # Configurations of earlier releases name the administrator's kubeconfig: the system finds its own there.
     aliases = {layout.kubeconfig: system.kubeconfig(layout)} if system.api_rules else {}

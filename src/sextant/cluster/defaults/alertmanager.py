@@ -6,6 +6,7 @@ from typing import Final
 from sextant.cluster.layout import Layout
 from sextant.cluster.ports import ALERTMANAGER_PORT
 from sextant.cluster.settings import LOOPBACK, load_settings
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.programs import ProgramError, find_program
 
@@ -44,7 +45,7 @@ def system_command(layout: Layout) -> list[str]:
     With several control planes, the supervisor adds the flags of ``ha.alertmanager_gossip``.
     """
     file, settings = configuration_file(layout), load_settings(layout)
-    if not file.exists():
+    if _presence.is_absent(file):
         write_atomic(file, DEFAULT_CONFIGURATION.read_bytes())
     return [
         *("run", "managed-alertmanager", str(file), "--fall-back", "--"),

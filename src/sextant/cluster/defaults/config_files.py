@@ -12,6 +12,7 @@ from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import _presence
+from sextant.foundation.errors import ConfigError
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.fingerprints import code_fingerprint
 from sextant.images.oci.documents import as_utf8
@@ -135,7 +136,7 @@ def write_default_retention(layout: Layout) -> None:
     if any(path.exists() for path in (layout.cluster_file, layout.pki / "ca.crt", layout.root / "registry")):
         return
     for name, text in RETENTION.items():
-        if not _presence.exists(layout.root / name):
+        if _presence.is_absent(layout.root / name):
             write_atomic(layout.root / name, text)
 
 
@@ -252,7 +253,11 @@ def _keep_previous(layout: Layout, path: Path, text: str) -> None:
 def _written(layout: Layout, path: Path, default: str) -> Path:
     """Write a default configuration file unless the user has edited it, and return its path. A replaced one is kept."""
     wanted = _MARK.format(_digest(default, path.parent)) + default
-    present = path.read_bytes().decode(errors="replace") if path.exists() else None
+    try:
+        content = _presence.read_settings(path)
+    except ConfigError:  # the system that reads it says so, and does not start
+        return path
+    present = None if content is None else content.decode(errors="replace")
     if present is None or (present != wanted and _is_unedited(present, path.parent)):
         if present is not None:
             _keep_previous(layout, path, present)

@@ -127,7 +127,7 @@ def read_set_aside(layout: Layout, file: Path) -> SetAside:
 
 def _all_ciphers(layout: Layout) -> list[Cipher]:
     file = layout.root / "encryption.yaml"
-    entries = read_encryption_config(file).resources if _presence.exists(file) else []
+    entries = read_encryption_config(file).resources if _presence.has_settings(file) else []
     return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
 
 

@@ -95,7 +95,7 @@ async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
     """Gather the bundle. The mesh's CA is created if there is none yet, or each machine would later make its own."""
     member = require_member(layout)
     await load_authority(Authority.create("cluster.local", SystemClock().now()), layout.root / "mesh", None, "")
-    names = [*KEYS, *(name for name in _OPTIONAL if _presence.exists(layout.root / name))]
+    names = [*KEYS, *(name for name in _OPTIONAL if _presence.has_settings(layout.root / name))]
     files = {name: (layout.root / name).read_bytes() for name in names}
     members = [member.address, *member.peers.values()]
     ranges = settings.cluster_cidr, settings.service_cidr

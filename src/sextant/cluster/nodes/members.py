@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings, save_settings
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 
 MAX_NODES = 16
@@ -52,7 +53,7 @@ class FurtherNode:
 
 def stored_nodes(layout: Layout) -> list[FurtherNode]:
     """Return the further nodes that have a directory, in order. Those that are being removed are among them."""
-    layouts = (Layout(directory) for directory in layout.further_nodes.glob("[0-9]*"))
+    layouts = (Layout(directory) for directory in _presence.entries(layout.further_nodes, "[0-9]*"))
     nodes = (FurtherNode(own, settings) for own in layouts if (settings := load_settings(own)))
     return sorted(nodes, key=lambda node: node.number)
 

@@ -28,6 +28,7 @@ from sextant.cluster.snapshots import _volumes, history, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError, explaining_full_disk
 from sextant.cluster.supervision import pausing
 from sextant.cluster.supervision.archives import Manifest
+from sextant.foundation import _presence
 from sextant.foundation._reporting import report_progress
 from sextant.foundation.files import make_dir
 from sextant.foundation.trees import remove_path
@@ -119,4 +120,4 @@ def _replace_cluster(layout: Layout, member: Member, saved: Booted, replaced: Bo
 
 
 def _read(file: Path) -> bytes:
-    return file.read_bytes() if file.exists() else b""
+    return _presence.read_settings(file) or b""

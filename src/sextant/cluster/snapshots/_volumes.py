@@ -18,6 +18,7 @@ from sextant.cluster._stores import unclaimed_volumes
 from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.snapshots.exchange import Exchange
+from sextant.foundation import _presence
 from sextant.foundation._inventory import Inventory
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path, tree_usage
@@ -45,7 +46,7 @@ def prepare(
             report_warning(f"{present} was saved as a link, so its data stays as it is")
             if not os.path.lexists(present):
                 plan.add_entry(name).symlink_to(saved.readlink())
-        elif not saved.exists():
+        elif not _presence.exists(saved):
             plan.add_entry(name)
         elif saved.is_dir() and plan.is_elsewhere(name):
             plan.require_replaceable(name)
@@ -60,8 +61,8 @@ def _replaced_names(plan: Exchange, layout: Layout, source: Layout, folder: str)
     """Return the saved and present entries, without those that the user keeps on a linked or mounted disk."""
     directory = layout.root / folder
     plan.require_reachable(folder)
-    present = {path.name for path in directory.glob("*")}
-    names = present | {path.name for path in (source.root / folder).glob("*")}
+    present = {path.name for path in _presence.entries(directory)}
+    names = present | {path.name for path in _presence.entries(source.root / folder)}
     if plan.is_elsewhere(folder):
         made = Inventory(directory.parent).entries()
         names -= {name for name in present if not name.startswith("pvc-") and f"volumes/{name}" not in made}

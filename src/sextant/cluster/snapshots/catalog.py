@@ -17,6 +17,7 @@ from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.disk_floor import least_free_bytes
 from sextant.cluster.supervision.snapshot_lock import locked
+from sextant.foundation import _presence
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.foundation.trees import remove_tree
@@ -43,12 +44,16 @@ def directory_of(layout: Layout, name: str) -> Path:
 
 
 def snapshot_names(layout: Layout) -> list[str]:
-    return sorted(path.name for path in layout.snapshots.glob("*") if _NAME.fullmatch(path.name) and path.is_dir())
+    return [
+        path.name
+        for path in _presence.entries(layout.snapshots)
+        if _NAME.fullmatch(path.name) and _presence.is_dir(path)
+    ]
 
 
 def existing(layout: Layout, name: str) -> Path:
     """Like ``directory_of``, and raise if there is no such snapshot."""
-    if not (directory := directory_of(layout, name)).is_dir():
+    if not _presence.is_dir(directory := directory_of(layout, name)):
         known = ", ".join(snapshot_names(layout)) or "none"
         raise SnapshotError(f"there is no snapshot {name!r} in {layout.root} (there are: {known})")
     return directory

@@ -31,6 +31,7 @@ from sextant.cluster.supervision import archives, backups, node_setup, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.snapshot_lock import locked
+from sextant.foundation import _presence
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, LockHeldError, fsync_dir, write_atomic
@@ -147,7 +148,7 @@ def _require_unrevoked_keys(layout: Layout, source: Layout) -> None:
     """Raise if the snapshot would bring back keys that were replaced after a leak."""
     record = load_record(layout.pki)
     authority = source.pki / "ca.crt"
-    if not record.revoked or not authority.exists():
+    if not record.revoked or not _presence.exists(authority):
         return
     if not set(record.revoked).isdisjoint(fingerprints(authority.read_bytes())):
         raise SnapshotError(
@@ -191,7 +192,7 @@ def _prepare(
             continue
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
             report_warning(f"{path} is a link or a mount point, so it stays as it is, and in effect")
-        elif saved.exists():
+        elif _presence.exists(saved):
             _copy(layout, saved, plan.add(name))
         elif path.exists() and not name.endswith(archives.SETTINGS):  # by which a surplus node is found and removed
             plan.add(name)

@@ -147,13 +147,13 @@ def is_data_directory(layout: Layout) -> bool:
 
     Generic subdirectory names such as ``store`` and ``logs`` are not enough.
     """
-    if layout.cluster_file.exists() or layout.keeper_lock.exists() or layout.restore_journal.exists():
+    if any(map(_presence.exists, (layout.cluster_file, layout.keeper_lock, layout.restore_journal))):
         return True
     if any(layout.snapshots.glob(f"*/{archives.MANIFEST}")):
         return True
     if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
         return True
-    return layout.root.is_dir() and all(path.is_dir() for path in layout.root.rglob("*"))
+    return layout.root.is_dir() and all(path.is_dir() for path in _presence.walk(layout.root))
 
 
 def require_stopped(layout: Layout) -> None:

@@ -12,6 +12,7 @@ from sextant.cluster.nodes.members import FurtherNode, plan_nodes, stored_nodes,
 from sextant.cluster.settings import ClusterSettings, lock_holder
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.systems import CONTROL_PLANE
+from sextant.foundation import _presence
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.programs import find_program
@@ -67,7 +68,7 @@ def _plan_problem(layout: Layout, settings: ClusterSettings) -> str:
 
 def _require_no_volumes(layout: Layout, node: FurtherNode) -> None:
     directory = node.layout.node / "volumes"
-    if volumes := sorted(path.name for path in directory.glob("*")):
+    if volumes := [path.name for path in _presence.entries(directory)]:
         again = to_type("up", "--nodes", str(stored_nodes(layout)[-1].number), layout=layout)
         raise CommandError(
             f"node {node.name} cannot be removed, since it has the data of the volumes {', '.join(volumes)}: run "
@@ -83,8 +84,8 @@ def require_no_host_path_data(node: FurtherNode) -> None:
             f"move or delete what is in {view}"
         )
     directory = node.layout.node / "daemon-state/var/lib"
-    for path in directory.rglob("*"):
-        if not path.is_symlink() and path.is_file() and path.stat().st_size:
+    for path in _presence.walk(directory) if _presence.is_dir(directory) else ():
+        if not path.is_symlink() and _presence.is_file(path) and path.stat().st_size:
             raise CommandError(
                 f"node {node.name} cannot be removed, since pods have data in its own "
                 f"/var/lib/{path.relative_to(directory).parts[0]}: move or delete what is in {directory}"

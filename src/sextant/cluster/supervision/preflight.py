@@ -132,33 +132,34 @@ def require_valid_files(layout: Layout, settings: ClusterSettings) -> None:
     require_api_files(layout)
     require_node_files(layout)
     require_confinement_file(layout)
-    if settings.node and _presence.exists(layout.root / "runtime.toml"):
+    if settings.node and _presence.has_settings(layout.root / "runtime.toml"):
         resolve_name("sextant.cluster.wiring.nodeconfig:runtime_config")(layout)
 
 
 def require_api_files(layout: Layout) -> None:
     """Raise if one of the API server's configuration files is invalid. Only the needed parsers are imported."""
     _require_api_protections(layout)
-    if _presence.exists(layout.root / "history.yaml"):
+    if _presence.has_settings(layout.root / "history.yaml"):
         resolve_name("sextant.apiserver.history.config:read_history_config")(layout.root / "history.yaml")
 
 
 def _require_api_protections(layout: Layout) -> None:
     for name, reader in _API_FILES.items():
-        if os.path.lexists(layout.root / name):  # also a link to a disk that is not mounted
+        if _presence.has_settings(layout.root / name):
             resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
 
 
 def require_node_files(layout: Layout) -> None:
     """Validate ``kubelet.yaml`` and ``backup.yaml`` before startup, raising if either is invalid."""
-    read_schedule(layout)
-    if _presence.exists(layout.root / "kubelet.yaml"):
+    if schedule := read_schedule(layout):
+        schedule.require_protected()
+    if _presence.has_settings(layout.root / "kubelet.yaml"):
         resolve_name("sextant.node.kubeletconfig:read_kubelet_configuration")(layout.root / "kubelet.yaml")
 
 
 def require_confinement_file(layout: Layout) -> None:
     """Validate ``confinement.yaml`` before startup, as an invalid one would crash every sandboxed system."""
-    if _presence.exists(layout.root / "confinement.yaml"):
+    if _presence.has_settings(layout.root / "confinement.yaml"):
         resolve_name("sextant.cluster.confinement.profile:load_overrides")(layout)
 
 

@@ -57,7 +57,7 @@ async def _read_ranges(layout: Layout, store: str) -> Ranges:
 
 async def _read_object(layout: Layout, engine: Engine, group: str, plural: str, name: bytes) -> JSONObject:
     file = layout.root / "encryption.yaml"
-    ciphers = read_encryption_config(file).ciphers_of(group, plural) if _presence.exists(file) else []
+    ciphers = read_encryption_config(file).ciphers_of(group, plural) if _presence.has_settings(file) else []
     backend = EncryptedBackend(engine, ciphers) if ciphers else engine
     found = await backend.range(RangeRequest(resource_prefix(group, plural, built_in=True) + name))
     return dict(orjson.loads(found.kvs[0].value)) if found.kvs else {}

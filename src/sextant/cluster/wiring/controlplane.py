@@ -4,7 +4,6 @@ In two stages: the API server is ready before the controllers and the scheduler 
 """
 
 import asyncio
-import os
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
@@ -125,7 +124,7 @@ def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
     path = layout.root / "scheduler.yaml"
     file = read_configuration(None)
     with ignored_if_invalid(layout, path.name, "the scheduler has its defaults"):
-        if _presence.exists(path):
+        if _presence.has_settings(path):
             given = read_configuration(path)
             # Only making the plug-ins checks their names and arguments.
             profiles_of(SchedulerConfig(configuration=given), connect(load_file(layout.kubeconfig).client_config()))
@@ -152,7 +151,7 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     core = ApiServerConfig(
         listeners,
         service_ranges=ServiceRanges(IPv4Network(settings.service_cidr), reserved_ports=reserved),
-        encryption=read_encryption_config(encryption) if os.path.lexists(encryption) else None,
+        encryption=read_encryption_config(encryption) if _presence.has_settings(encryption) else None,
         shared_store=bool(store),
         profile=profile_of(settings.kubernetes_version),
     )
@@ -234,7 +233,7 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
         return ""
     file = layout.root / "registry.yaml"
     try:
-        given = read_mapping(file) if _presence.exists(file) else {}
+        given = read_mapping(file, missing_ok=True)
     except ConfigError:  # the registry does not start, and says why
         return ""
     address = parse_address(host := str(given.get("host", "127.0.0.1")))
@@ -243,16 +242,20 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
 
 
 def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> FeaturesConfig:
-    """Load the kube-apiserver configuration files in the data directory. A link that leads nowhere is an error."""
+    """Load the kube-apiserver configuration files in the data directory."""
     admission = layout.root / "admission.yaml"
-    settings = read_admission_settings(admission) if os.path.lexists(admission) else {}
+    settings = read_admission_settings(admission) if _presence.has_settings(admission) else {}
     audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
     return FeaturesConfig(
         pki,
         advertise,
         admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
-        authentication=read_authentication_config(issuers) if os.path.lexists(issuers) else AuthenticationConfig(),
-        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if os.path.lexists(audit) else None,
+        authentication=read_authentication_config(issuers)
+        if _presence.has_settings(issuers)
+        else AuthenticationConfig(),
+        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log")
+        if _presence.has_settings(audit)
+        else None,
         system_roles={system.user: system.api_rules for system in SYSTEMS if system.api_rules},
     )
 

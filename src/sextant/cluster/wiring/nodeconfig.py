@@ -56,9 +56,14 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
     if POD_NETWORK in settings.disabled:
         own = cni_directories(layout.node)
         base = replace(base, cni_conf_dir=own[CONFIGS], cni_bin_dirs=(own[PROGRAMS], *base.cni_bin_dirs))
-    if not _presence.exists(file := layout.root / "runtime.toml"):
+    if not _presence.has_settings(file := _shared_file(layout, "runtime.toml")):
         return base
     return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
+
+
+def _shared_file(layout: Layout, name: str) -> Path:
+    """Return a settings file of all nodes on the machine. A further node's own link to it dangles if there is none."""
+    return cluster_layout(layout, load_settings(layout) or ClusterSettings()).root / name
 
 
 def _image_sharing(cluster: Layout, own: Layout) -> ImageSharing | None:
@@ -87,12 +92,12 @@ def kubelet_configuration(layout: Layout) -> KubeletConfiguration:
     Only the cluster in /var/lib/sextant uses ``/kubepods`` by default. Any other gets a ``cgroupRoot`` of its own, so
     that limits and eviction concern only its pods. A further node's is below the one that the file names.
     """
-    return _with_cgroup_root(layout, read_kubelet_configuration(layout.root / "kubelet.yaml"))
+    return _with_cgroup_root(layout, read_kubelet_configuration(_shared_file(layout, "kubelet.yaml")))
 
 
 def _usable_kubelet_configuration(layout: Layout) -> KubeletConfiguration:
     """Fall back on the last valid file: the defaults would lift its limits, and might evict pods. It grants nothing."""
-    file = layout.root / "kubelet.yaml"
+    file = _shared_file(layout, "kubelet.yaml")
     last_valid = layout.run / "last-valid-kubelet.yaml"
     consequence = "the node has its last valid settings" if last_valid.exists() else "the node has its defaults"
     with ignored_if_invalid(layout, file.name, consequence):
@@ -176,5 +181,5 @@ def _own_cni_directories(layout: Layout, settings: ClusterSettings) -> dict[Path
 
 def _has_configured_cni(layout: Layout) -> bool:
     """Whether ``runtime.toml`` names a directory of CNI configurations."""
-    file, base = layout.root / "runtime.toml", RuntimeConfig(layout.root, layout.cri_socket)
-    return _presence.exists(file) and configured(base, read_document(file)).cni_conf_dir is not None
+    file, base = _shared_file(layout, "runtime.toml"), RuntimeConfig(layout.root, layout.cri_socket)
+    return _presence.has_settings(file) and configured(base, read_document(file)).cni_conf_dir is not None

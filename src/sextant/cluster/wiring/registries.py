@@ -8,7 +8,6 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ANY, LOOPBACK, ClusterSettings, load_settings
 from sextant.cluster.systems import chosen
 from sextant.cluster.wiring.identity import node_kubeconfig
-from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.images.remote.control_planes import ControlPlanes
 
@@ -32,7 +31,7 @@ def offered_registries(layout: Layout, settings: ClusterSettings) -> dict[int, s
 
 def _listener(system: str, file: Path) -> tuple[str, str, int]:
     """Return the scheme, host and port at which the registry or the mesh serves images."""
-    config = read_mapping(file) if _presence.exists(file) else {}
+    config = read_mapping(file, missing_ok=True)
     if system == "mesh":
         host, _, port = str(config.get("monitoring_address", f"{LOOPBACK}:15014")).rpartition(":")
         return "http", host, int(port)

@@ -35,7 +35,7 @@ class PolicyVerifier:
 
     @property
     def is_idle(self) -> bool:
-        return not (self.config.file or _presence.exists(self.cluster_file))
+        return not self.config.file and _presence.is_absent(self.cluster_file)
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
         verdict = await verify_image(
@@ -46,7 +46,7 @@ class PolicyVerifier:
 
     def _policies(self) -> list[Policy]:
         own = load_policies(Path(self.config.file)) if self.config.file else []
-        return own + (load_policies(self.cluster_file) if _presence.exists(self.cluster_file) else [])
+        return own + ([] if _presence.is_absent(self.cluster_file) else load_policies(self.cluster_file))
 
 
 def create(config: PullConfig, requires: Deps) -> PolicyVerifier:

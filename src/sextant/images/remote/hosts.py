@@ -78,7 +78,7 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
     own = default_host(registry, plain_http=plain_http)
     for directory in directories:
         for name in (_directory_name(registry), registry, "_default"):
-            if _presence.is_dir(directory / name):
+            if _presence.is_dir(directory / name) or _presence.why_dangling(directory / name):
                 return _configured(directory / name, own)
     return [own]
 
@@ -97,7 +97,7 @@ def _directory_name(registry: str) -> str:
 
 def _configured(directory: Path, own: RegistryHost) -> list[RegistryHost]:
     file = directory / "hosts.toml"
-    if _presence.exists(file):
+    if _presence.has_settings(file):
         try:
             return parse_hosts(tomllib.loads(file.read_text()), directory, own)
         except (tomllib.TOMLDecodeError, UnicodeDecodeError, InvalidArgumentError) as problem:

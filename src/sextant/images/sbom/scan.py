@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 
 import zstandard
 
+from sextant.foundation import _presence
 from sextant.images.errors import ImageError
 from sextant.images.local import LocalImage, open_layer
 from sextant.images.oci.platform import host_platform
@@ -28,10 +29,10 @@ _Finding = bytes | list[Package]
 
 def scan_directory(directory: Path, coverage: Coverage | None = None) -> list[Package]:
     files = {}
-    for parent, folders, names in os.walk(directory):
+    for parent, folders, names in os.walk(directory, onerror=_presence.fail):
         folders[:] = [name for name in folders if name == ".pnpm" or not name.startswith(".")]
         for file in (Path(parent, name) for name in names):
-            if tells_of_packages(path := str(file.relative_to(directory)), declared=True) and file.is_file():
+            if tells_of_packages(path := str(file.relative_to(directory)), declared=True) and _presence.is_file(file):
                 files[path] = file.read_bytes()
             elif has_unread_packages(path, declared=True):
                 files[path] = b""

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
+from sextant.foundation import _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Component, Host
@@ -110,7 +111,7 @@ class Pilot:
         if self._client is not None:
             host.spawn(closing(self._client), name="client")
         raise_open_files()
-        if (file := self._config.mesh_config) and not file.exists():
+        if (file := self._config.mesh_config) and not _presence.has_settings(file):
             logger.warning("%s does not exist; using the default mesh configuration", file)
         self._read_settings()
         if self._config.config_dir and not self._config.config_dir.is_dir():
@@ -257,7 +258,8 @@ class Pilot:
     def _read_settings(self) -> bool:
         """Load the mesh configuration file, and return whether it changed."""
         file = self._config.mesh_config
-        if file is None or not file.exists() or (text := file.read_bytes()) == self._settings_text:
+        text = None if file is None else _presence.read_settings(file)
+        if text is None or text == self._settings_text:
             return False
         self._settings_text = text
         self._world.base_settings, idle = read_settings(text, MeshSettings(root_namespace=self._config.namespace))

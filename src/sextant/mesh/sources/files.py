@@ -156,7 +156,7 @@ class DirectorySource:
                 self._configs[path] = list(with_checkpoints(configs_of(documents)))
                 self._is_applied = False
         except (OSError, SextantError) as error:
-            if not self._has_started and path.is_file():
+            if not self._has_started and not path.name.startswith(".") and os.path.lexists(path):
                 raise ManifestError(f"cannot read {path}: {error}") from error
             logger.warning("cannot read %s: %s", path, error)
         self._stamps[path] = stamp

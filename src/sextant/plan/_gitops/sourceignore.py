@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.plan._gitops import files
 
 _GIT_FILES = (".gitignore", ".gitmodules", ".gitattributes")
@@ -48,7 +49,7 @@ class SourceIgnore:
     def _lines(self, folder: tuple[str, ...]) -> list[str]:
         if folder not in self._by_folder:
             path = self.tree.joinpath(*folder, ".sourceignore")
-            data = files.read(self.tree, path) if path.is_file() else b""
+            data = files.read(self.tree, path) if _presence.is_file(path) else b""
             self._by_folder[folder] = data.decode(errors="replace").splitlines()
         return self._by_folder[folder]
 

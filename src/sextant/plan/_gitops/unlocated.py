@@ -14,6 +14,7 @@ from pathlib import Path
 
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gaps import UnknownDeployment
 from sextant.plan._gitops.downloads import location
@@ -132,7 +133,7 @@ def _accounted_files(head: Commit, base: Commit) -> set[str]:
 
 
 def _files_of(tree: Path) -> list[str]:
-    paths = (path.relative_to(tree) for path in tree.rglob("*") if path.is_symlink() or path.is_file())
+    paths = (path.relative_to(tree) for path in _presence.walk(tree) if path.is_symlink() or _presence.is_file(path))
     return [path.as_posix() for path in paths if ".git" not in path.parts]
 
 

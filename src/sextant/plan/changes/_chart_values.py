@@ -66,7 +66,7 @@ def read_chart(path: Path) -> Chart:
     try:
         if not path.is_dir():
             return _chart(_unpacked(path.read_bytes()))
-        files = {file.relative_to(path).as_posix(): file for file in path.rglob("*") if _presence.is_file(file)}
+        files = {file.relative_to(path).as_posix(): file for file in _presence.walk(path) if _presence.is_file(file)}
         return _chart({name: file.read_bytes() for name, file in files.items() if not name.startswith(".")})
     except (OSError, EOFError, zlib.error, tarfile.TarError, yamlio.YAMLError, RecursionError) as error:
         raise PlanError(f"cannot read the chart {path.name} ({type(error).__name__})") from error

@@ -12,10 +12,16 @@ import orjson
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.snapshot import group
 from sextant.apimachinery import meta
-from sextant.client._apply.manifests import SUFFIXES, Manifest, ManifestError, fetch_manifests, parse_manifests
+from sextant.client._apply.manifests import (
+    Manifest,
+    ManifestError,
+    fetch_manifests,
+    manifest_files,
+    parse_manifests,
+)
 from sextant.client.resources import CONFIGMAPS, JOBS, PODS, SECRETS
 from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation import _presence, yamlio
+from sextant.foundation import yamlio
 from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation._platform.text import decode
 from sextant.foundation.jsonio import JSONObject
@@ -169,10 +175,7 @@ async def _build(folder: str) -> list[Manifest]:
 
 def _files(name: str, *, recursive: bool) -> list[str]:
     """Return the manifests in a directory, or else the name itself, which may stand for standard input."""
-    if not Path(name).is_dir():
-        return [name]
-    paths = sorted(Path(name).glob("**/*" if recursive else "*"))
-    return [str(path) for path in paths if path.suffix in SUFFIXES and _presence.is_file(path)]
+    return manifest_files(Path(name), recursive=recursive) if Path(name).is_dir() else [name]
 
 
 def _parse(name: str, content: bytes) -> list[Manifest]:

@@ -17,6 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sextant.foundation import _presence
 from sextant.foundation._platform.files import recover_replaced, replace_open, truncate
 from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
@@ -184,7 +185,7 @@ class SegmentLog:
     def _open_files(self) -> None:
         """Open the segments. Those that a merge replaced are removed only once all are known to belong together."""
         replaced: list[Path] = []
-        for path in sorted(self._directory.glob("*.log")):
+        for path in _presence.entries(self._directory, "*.log"):
             segment = open_segment(path)
             if self._segments and self._segments[-1].header.has_replaced(segment.header):
                 # a crash came before its removal
@@ -592,7 +593,7 @@ def durable_writer() -> DurableWriter | None:
 
 def holds_store(directory: Path) -> bool:
     """Whether ``directory`` holds a log, or data that is converted to one on opening."""
-    return any(directory.glob("*.log")) or (directory / OLDER_STORE).exists()
+    return bool(_presence.entries(directory, "*.log")) or _presence.exists(directory / OLDER_STORE)
 
 
 @contextmanager

@@ -6,6 +6,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sextant.foundation import _presence
 from sextant.foundation.crc32c import checksum
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_proto.messages import SCHEMA as API
@@ -181,7 +182,7 @@ def _changed(voters: Iterable[int], changes: Iterable[Fields]) -> set[int]:
 
 def _files_from(wal: Path, index: int) -> tuple[list[Path], int]:
     """Return the WAL files that hold all entries after ``index``, and the first entry index that they may hold."""
-    files = sorted(_numbers(path) for path in wal.glob("*.wal"))
+    files = sorted(_numbers(path) for path in _presence.entries(wal, "*.wal"))
     if not files:
         raise CorruptLogError(f"{wal} holds no log")
     for before, (number, _, path) in pairwise(files):
@@ -205,7 +206,7 @@ def _numbers(path: Path) -> tuple[int, int, Path]:
 
 def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int], bytes]:
     """Return the index, voters and v2 store of the newest intact raft snapshot; 0 and nothing if there is none."""
-    for path in sorted(directory.glob("*.snap"), reverse=True):
+    for path in reversed(_presence.entries(directory, "*.snap")):
         try:
             file = _SCHEMA["SnapshotFile"].decode(path.read_bytes())
             if file.get("data") and checksum(file["data"]) == file.get("crc"):

@@ -10,6 +10,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation import _presence
 from sextant.foundation.bbolt import Database
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
@@ -314,7 +315,7 @@ class PersistentQueueStore:
                 done_path.unlink()
         if original is not None:
             resume(original.parent, self._directory, self._logger)
-        self._recovered = self._read_segments(sorted(self._directory.glob("*.queue")))
+        self._recovered = self._read_segments(_presence.entries(self._directory, "*.queue"))
         if original is not None:
             self._recovered += self._read_segments(
                 take_over(original, self._directory, self._convert_collector_queue, self._logger)

@@ -7,6 +7,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation import _presence
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.disk.sections import map_file
@@ -26,7 +27,9 @@ Chunk = tuple[int, int, memoryview]
 
 
 def is_prometheus_block(directory: Path) -> bool:
-    return (directory / "meta.json").exists() and (directory / "index").exists() and (directory / "chunks").is_dir()
+    return all(_presence.exists(directory / name) for name in ("meta.json", "index")) and _presence.is_dir(
+        directory / "chunks"
+    )
 
 
 def read_block(directory: Path, report: Report) -> Iterator[Head]:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation import _presence
 from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
@@ -15,7 +16,7 @@ _HEADER_BYTES: Final = 8
 
 def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> Iterator[tuple[int, int, memoryview]]:
     """Yield each chunk as WAL series reference, encoding and data. Corruption is reported."""
-    if not directory.is_dir():
+    if not _presence.is_dir(directory):
         return
     for path in sorted(path for path in directory.iterdir() if path.name.isdecimal()):
         if path.stat().st_size <= _HEADER_BYTES:

@@ -8,6 +8,7 @@ from typing import Final
 import cramjam
 import zstandard
 
+from sextant.foundation import _presence
 from sextant.foundation.crc32c import checksum
 from sextant.metrics.tsdb.core.errors import Corruption
 
@@ -26,7 +27,7 @@ _ZSTD: Final = 0x10
 
 def segments(directory: Path) -> list[Path]:
     """Return the segment files of a WAL in replay order: the newest checkpoint's, then those that follow it."""
-    if not directory.is_dir():
+    if not _presence.is_dir(directory):
         return []
     checkpoints = [path for path in directory.glob("checkpoint.*") if path.is_dir() and path.suffix[1:].isdecimal()]
     if not checkpoints:
