@@ -136,6 +136,22 @@ def test_a_step_gets_the_machines_settings_and_the_image_does_not(engine):
     assert sextant(engine, engine.cluster.root, "image ls") == names
 
 
+@needs_peer("buildah")
+@pytest.mark.parametrize("builder", ["buildkit", "buildah"])
+def test_projects_share_no_cache_mount(engine, builder):
+    step = "RUN --mount=type=cache,target=/c --mount=type=cache,id=named,target=/d"
+    dockerfile = f"FROM {IMAGE}\nCOPY version /\n{step} echo found-$(cat /c/* /d/*); cp version /c; cp version /d"
+    first, second = (compose_project(engine, dockerfile, {"args": {"BUILDKIT_CACHE_MOUNT_NS": "a"}}) for _ in range(2))
+
+    def found(folder, version):
+        (folder / "version").write_text(version)
+        return re.search(
+            r"found-(\w*)$", sextant(engine, folder, "compose build", SEXTANT_BUILDER=builder), re.MULTILINE
+        )[1]
+
+    assert [found(first, "a"), found(second, "b"), found(first, "c")] == ["", "", "aa"]
+
+
 def reached(
     engine: Engine, builder: str, line: str, urls: dict[str, str], flag: str = "", **variables: str
 ) -> set[str]:

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.images.building._network import NO_GRANTS, NetworkGrants
+from sextant.images.building._run_settings import context_id
 from sextant.images.building._secrets import BuildSecrets
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.steps import BuildError
@@ -29,6 +30,11 @@ class Request:
     def ignore_file(self) -> Path:
         """The rules for the context, if it has any. Builders look for them beside the Dockerfile in ``work``."""
         return self.work / IGNORE_FILE
+
+    @property
+    def cache_namespace(self) -> str:
+        """The prefix of all cache mounts: that of the project, or else of the context. No other build can name them."""
+        return context_id(self.roots[0] if self.roots else self.context)
 
     @property
     def is_below_a_root(self) -> bool:

@@ -305,9 +305,11 @@ class _Buildah:
         self._diff_ids: dict[str, Sequence[str]] = {}
         self._bases: dict[str, JSONObject] = {}
         self._home = home = cache.root / "buildah"
-        (home / "tmp").mkdir(parents=True, exist_ok=True)
+        self._temporary = home / "tmp" / request.cache_namespace
+        """buildah keeps the cache mounts there, so each project has its own."""
+        self._temporary.mkdir(parents=True, exist_ok=True)
         self._command = buildah_command(cache.root)
-        self._env = {"TMPDIR": str(home / "tmp")}  # RUN --mount=type=cache lives there
+        self._env = {"TMPDIR": str(self._temporary)}
         self._env["DOCKER_CONFIG"] = ""  # buildah pulls nothing, but fails if that folder has no config.json
 
     @classmethod
@@ -393,7 +395,7 @@ class _Buildah:
         options += ["--layers", "--force-rm", "--format=docker", "--pull=never", *dialect.options]
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
-        caches = self._home / "tmp/cache-files" if dialect.shows_lock_files else None
+        caches = self._temporary / "cache-files" if dialect.shows_lock_files else None
         isolation = await asyncio.to_thread(network.write_settings) if _may_run(dockerfile) else None
         options += runtime_options(work, caches, isolation)
         options += [*await asyncio.to_thread(network.builder_options), *self._cache.buildah_options]
@@ -413,7 +415,7 @@ class _Buildah:
             return dialect.as_written(line)
 
         command = [*self._command, "build", *options, str(dialect.context)]
-        with short_path(self._home / "tmp") if self._secrets.ssh else contextlib.nullcontext(self._home / "tmp") as tmp:
+        with short_path(self._temporary) if self._secrets.ssh else contextlib.nullcontext(self._temporary) as tmp:
             self._env["TMPDIR"] = str(tmp)
             try:
                 await self._run_until_built(f"building {dockerfile.path}", command, work, added, as_written, targets)

@@ -88,7 +88,8 @@ def _build_processes(cache_root: Path) -> set[int]:
     but its root file system is in the cache, and buildah mounts a file of the cache into it.
     """
     variable = os.fsencode(f"\0TMPDIR={cache_root}/")
-    mounted = list(cache_root.glob("buildah/tmp/buildah*/run/.containerenv"))
+    patterns = ("buildah/tmp/*/buildah*", "buildah/tmp/buildah*")  # the second is for builds of earlier releases
+    mounted = [file for pattern in patterns for file in cache_root.glob(f"{pattern}/run/.containerenv")]
     pids = set()
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended, belongs to another user, or is in no container

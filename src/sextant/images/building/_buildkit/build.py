@@ -97,6 +97,7 @@ class BuildKitBuild:
         command = [self._buildkit.client, f"--addr={self._buildkit.address}", "build", "--progress=plain"]
         command += await asyncio.to_thread(self._write_inputs)
         command += _options(self._dockerfile, cache, self._buildkit.gateway)
+        command.append(f"--opt=build-arg:BUILDKIT_CACHE_MOUNT_NS={self._request.cache_namespace}")  # the last one wins
         command += await asyncio.to_thread(self._network_options)
         folder = str(cache.content.blobs.absolute()).replace('"', '""')
         exporter = f'type=sextant-blobs,"folder={folder}",shared-key={context_id(self._request.context)}'
