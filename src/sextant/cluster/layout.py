@@ -14,6 +14,8 @@ SYSTEM_DATA_DIR = Path("/var/lib/sextant")
 RESTORE_SCRATCH = ".restoring"
 POD_LOGS_FILE = "run/telemetry-pod-logs.json"
 """The collector's generated configuration for pods' output, below the data directory."""
+_MOVABLE = ("store", "etcd", "metrics", "telemetry", "registry", "runtime", "node", "node/volumes")
+"""The directories that may be on other disks."""
 
 
 def default_data_dir() -> Path:
@@ -176,7 +178,17 @@ class Layout:
                     f"Mount the disk; to go on without this data, run '{command}'"
                 )
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for name in _MOVABLE:
+            _close_other_disk(self.root / name)
         return self
+
+
+def _close_other_disk(place: Path) -> None:
+    """Give a directory that is a link or a mount point the mode that Sextant would have made it with."""
+    if sys.platform != "win32" and (place.is_symlink() or place.is_mount()) and place.is_dir():
+        status = place.stat()
+        if status.st_mode & 0o077 and status.st_uid == os.geteuid():
+            place.chmod(0o700)
 
 
 def require_owner(root: Path) -> None:

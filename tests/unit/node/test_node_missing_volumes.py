@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -189,3 +190,38 @@ def test_a_work_directory_loses_its_read_only_folders_and_not_what_is_mounted_in
     assert "a file system is mounted there" in done.stderr
     assert [path.name for path in tmp_path.glob("work-*/*")] == ["m"]
     assert (tmp_path / "share/photos").exists()
+
+
+@pytest.fixture
+def open_disk():
+    """Return a folder that every user can reach."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+async def test_the_folder_of_volumes_on_another_disk_is_closed_to_other_users(world, tmp_path, open_disk):
+    node = Node(world, tmp_path / "data")
+    node.path.parent.symlink_to(open_disk)
+    await node.mount()
+    assert (open_disk / "pvc-1").is_dir()
+    assert open_disk.stat().st_mode & 0o777 == 0o700
+
+
+async def test_a_linked_volume_that_other_users_reach_is_refused(world, tmp_path, open_disk):
+    node = Node(world, tmp_path / "data")
+    node.path.parent.mkdir()
+    (open_disk / "db").mkdir()
+    node.path.symlink_to(open_disk / "db")
+    with pytest.raises(VolumeSourceError, match=f"other users can reach: .*chmod 700 {open_disk}"):
+        await node.mount()
+    open_disk.chmod(0o700)
+    await node.mount()
+
+
+@pytest.mark.parametrize("name", ["store", "metrics", "runtime", "node/volumes"])
+def test_a_directory_on_another_disk_is_closed_before_a_start_or_a_restore(tmp_path, open_disk, name):
+    (tmp_path / "node").mkdir()
+    (tmp_path / name).symlink_to(open_disk)
+    Layout(tmp_path).create()
+    assert open_disk.stat().st_mode & 0o777 == 0o700

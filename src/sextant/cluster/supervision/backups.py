@@ -61,6 +61,7 @@ from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
 from sextant.foundation.trees import remove_path, remove_tree, tree_usage
+from sextant.node.volumes._privacy import require_private_link
 from sextant.runtime.system import mounts
 from sextant.store.disk.wal import holds_store
 from sextant.store.engine import StoreError
@@ -439,6 +440,8 @@ def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, P
     root, disks = layout.root.resolve(), {}
     for link, target in _linked_disks(layout).items():
         if is_empty(target):
+            if link.parent.name == "volumes":
+                require_private_link(link)
             disks[link] = target
         elif any(member.name.startswith(f"{link.relative_to(root)}/") for member in members):
             raise BackupError(f"{link} is a link to {target}, which is not empty: empty it, or remove the link")

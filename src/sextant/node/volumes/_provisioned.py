@@ -15,6 +15,7 @@ from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.client.rest import RestClient
 from sextant.foundation._inventory import Entry, Inventory, InventoryError, Missing, find_missing, is_broken_link
 from sextant.foundation.jsonio import JSONMapping
+from sextant.node.volumes._privacy import close_folder, require_private_link
 from sextant.node.volumes.claims import host_directory, local_place, persistent_directory
 from sextant.node.volumes.sources import VolumeSourceError
 
@@ -41,6 +42,10 @@ class ProvisionedVolumes:
             self._since = self._inventory.begin(self._since)
         except (OSError, InventoryError) as error:  # pods without volumes can still run
             logger.warning("the node's volumes cannot be recorded: %s", error)
+        try:
+            close_folder(self._directory)
+        except (OSError, InventoryError) as error:
+            logger.warning("no further volume is mounted: %s", error)
 
     def predates_inventory(self, volume: JSONMapping) -> bool:
         """Whether a PersistentVolume of any type may have been used by an earlier release."""
@@ -53,7 +58,8 @@ class ProvisionedVolumes:
         """Make the directory of a provisioned volume at its first use. Other volumes are left alone.
 
         Raises:
-            VolumeSourceError: the directory was made before and is missing, or the directory of all volumes is.
+            VolumeSourceError: the directory was made before and is missing, or the directory of all volumes is,
+                or other users can reach it.
 
         """
         try:
@@ -74,6 +80,7 @@ class ProvisionedVolumes:
             return False
         self.require_disk()
         self._require(path, was_made=self._was_made(volume, pod))
+        require_private_link(path)
         local_place(volume, self._directory)
         return self.record(path.name)
 
@@ -85,8 +92,9 @@ class ProvisionedVolumes:
         return self.predates_inventory(volume) and (is_later_pod or _has_run(pod))
 
     def require_disk(self) -> None:
-        """Raise InventoryError if the directory of all volumes is missing."""
+        """Raise InventoryError if the directory of all volumes is missing, or cannot be closed to other users."""
         self._require(self._directory)
+        close_folder(self._directory)
 
     def _require(self, path: Path, *, was_made: bool = False) -> None:
         entry = self._inventory.entries().get(self._key(path))
