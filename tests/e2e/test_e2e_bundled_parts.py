@@ -113,7 +113,7 @@ def install_beside_the_bundled_network(cluster):
 def replace_the_bundled_network(cluster):
     kubectl, marker = Kubectl(cluster, "default"), cluster.data_dir / "node/cni/etc/net.d/marker"
     marker.unlink()  # the installer fails until it is back
-    started = cluster.sextant("up", "--detach", "--disable", "pod-network,cluster-dns", timeout=200)
+    started = cluster.sextant("up --detach --disable pod-network --enable network-policy", timeout=200)
     assert (started.code, "the node waits for a CNI plug-in" in started.err) == (0, True), started.err
     status = cluster.sextant("status")
     assert (status.code, "waits for a CNI plug-in" in status.out) == (1, True), status.out

@@ -65,7 +65,7 @@ def test_systems_are_chosen_by_name():
     only = again(ClusterSettings(), only=("control-plane",))
     assert [system.name for system in chosen(only)] == ["control-plane"]
     assert "control-plane" not in again(ClusterSettings(), only=("node",)).without
-    assert again(only, without=()).without == ()
+    assert "mesh" not in again(only, added=("mesh",)).without
     assert "telemetry" not in [system.name for system in chosen(again(ClusterSettings(), without=("telemetry",)))]
 
 

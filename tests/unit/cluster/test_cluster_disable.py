@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 import pytest
 
-from sextant.cli.commands.up import _checked_settings, settings_for, up
+from sextant.cli.commands.up import settings_for, up
 from sextant.cluster.bundled.parts import PARTS
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
@@ -27,30 +27,26 @@ def saved(tmp_path, *disabled):
     ("flags", "wanted"),
     [
         ([], ("ingress",)),
-        (["--disable", ""], ()),
-        (["--disable", "ServiceLB, coredns", "--disable=cluster-dns"], ("cluster-dns", "servicelb")),
+        (["--enable", "ingress,flows"], ()),
+        (["--disable", "ServiceLB, coredns", "--disable=cluster-dns"], ("cluster-dns", "ingress", "servicelb")),
+        (["--disable", "pod-logs", "--enable", "ingress"], ("pod-logs",)),
     ],
 )
-def test_the_flag_replaces_the_saved_list(flags, wanted):
-    disabled, last = up.make_context("up", flags).params["disabled"], ClusterSettings(disabled=("ingress",))
-    assert settings_for(last, *[None] * 7, disabled=disabled).disabled == wanted
+def test_the_flag_adds_to_the_saved_list(flags, wanted):
+    assert disabled_after(flags) == wanted
+
+
+def disabled_after(flags):
+    given, last = up.make_context("up", flags).params, ClusterSettings(disabled=("ingress",))
+    return settings_for(last, *[None] * 7, disabled=given["disabled"], enabled=given["enabled"]).disabled
 
 
 @pytest.mark.parametrize(
-    ("given", "ending"),
-    [
-        (("pod-logs",), "back on: ingress, servicelb; to keep them off, give --disable ingress,pod-logs,servicelb"),
-        (("ingress",), "these parts are turned back on: servicelb"),
-        (("ingress", "pod-logs", "servicelb"), None),
-        (None, None),
-    ],
+    ("flags", "said"), [(["--disable="], "give --enable ingress"), (["--disable=flows", "--enable=flows"], "both name")]
 )
-def test_the_parts_that_come_back_are_named(tmp_path, capsys, given, ending):
-    layout, last = saved(tmp_path, "ingress", "servicelb")
-    choices = dict.fromkeys(["port", "kubelet_port", "node_name", "node_ip", "only", "without"])
-    _checked_settings(layout, last, choices | {"with_node": False, "disabled": given}, has_etcd=False)
-    told = [line for line in capsys.readouterr().err.splitlines() if "--disable" in line]
-    assert [line.endswith(ending) for line in told] == ([True] if ending else [])
+def test_flags_that_may_be_meant_otherwise_are_refused(flags, said):
+    with pytest.raises(click.UsageError, match=said):
+        disabled_after(flags)
 
 
 def test_an_unknown_part_is_refused_with_the_valid_names():

@@ -9,7 +9,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from sextant.cli.commands.up import settings_for, tell_returning_systems, up
+from sextant.cli.commands.up import settings_for, up
 from sextant.cli.nodeaddress import source_address
 from sextant.cluster._shutdown import stop_supervisor
 from sextant.cluster.ha.joining import fetch_bundle, is_still_member, join_cluster
@@ -135,5 +135,4 @@ def _settings(layout: Layout, request: JoinRequest, bundle: Bundle) -> ClusterSe
             "a node needs root and a machine that can run containers: add --install or '--without node', "
             "or see 'sextant doctor'"
         )
-    tell_returning_systems(last, settings, request.choices)
     return replace(settings, ha=True, store=store_url(layout))

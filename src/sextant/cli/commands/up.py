@@ -141,7 +141,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option(
     "--without",
     **SYSTEM_LIST,
-    help="Do not start these systems, such as node; replaces the saved list, and '' clears it.",
+    help="Do not start these systems, such as node; adds to the saved ones. --with undoes it.",
 )
 @click.option(
     "--disable",
@@ -149,9 +149,10 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     metavar="NAME,...",
     multiple=True,
     callback=_part_names,
-    help=f"Turn off these bundled parts, and turn on all others: {', '.join(part.name for part in PARTS)}; "
-    "'' clears the list.  "
-    "[default: the last ones]",
+    help=f"Turn off these bundled parts; adds to the saved ones: {', '.join(part.name for part in PARTS)}.",
+)
+@click.option(
+    "--enable", "enabled", metavar="NAME,...", multiple=True, callback=_part_names, help="Turn these parts on again."
 )
 @click.option(
     "--allow-user",
@@ -166,7 +167,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option(
     "--install",
     is_flag=True,
-    help="Install missing system programs first (Debian-like systems, as root). Unlike dev, up installs none unasked.",
+    help="Install missing system programs first (Debian-like systems, as root).",
 )
 @click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = False, **choices: Any) -> int:
@@ -324,34 +325,7 @@ def _checked_settings(
     preflight.require_node(settings, layout)
     settings = with_ranges(layout, settings, choices.get("cluster_cidr"), choices.get("service_cidr"))
     require_nodes(layout, settings, is_asked=choices.get("nodes") is not None)
-    _tell_turned_on("--disable", "parts", set(last.disabled) - set(settings.disabled), last.disabled, settings.disabled)
-    tell_returning_systems(last, settings, choices)
     return settings
-
-
-def tell_returning_systems(last: ClusterSettings, settings: ClusterSettings, choices: dict[str, Any]) -> None:
-    """Name the systems that were left out and now start, although no flag asks for them."""
-    from sextant.cluster.systems import NODE, chosen
-
-    if choices.get("only") is not None:
-        return
-    requested = set(choices.get("added") or ())
-    if choices.get("with_node"):
-        requested.add(NODE)
-    starting = {system.name for system in chosen(settings)}
-    returning = (starting & set(last.without)) - requested
-    _tell_turned_on("--without", "systems", returning, last.without, settings.without)
-
-
-def _tell_turned_on(flag: str, noun: str, names: set[str], saved: tuple[str, ...], given: tuple[str, ...]) -> None:
-    """Print the ``names`` that come back on because ``flag`` replaces the ``saved`` list with the ``given`` one."""
-    if not names:
-        return
-    message = f"{flag} replaces the saved list, so these {noun} are turned back on: {', '.join(sorted(names))}"
-    if set(given) - set(saved):  # the user may have meant to add to the list
-        everything = ",".join(sorted({*names, *given}))
-        message = f"warning: {message}; to keep them off, give {flag} {everything}"
-    click.echo(message, err=True)
 
 
 def _without_ranges(choices: dict[str, Any]) -> dict[str, Any]:
@@ -420,6 +394,7 @@ def settings_for(
     publish: str | None = None,
     nodes: int | None = None,
     defaults: str | None = None,
+    enabled: tuple[str, ...] | None = None,
 ) -> ClusterSettings:
     """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
 
@@ -428,8 +403,6 @@ def settings_for(
     from sextant.cluster.supervision.preflight import can_run_node
     from sextant.cluster.systems import NODE, systems
 
-    if last.joined and disabled is not None:
-        raise click.UsageError("a node that has joined follows its cluster: give --disable on the control plane")
     given = {
         "port": port,
         "kubelet_port": kubelet_port,
@@ -441,16 +414,40 @@ def settings_for(
         "defaults": defaults,
         "nodes": nodes,
         "publish": publish,
-        "disabled": disabled,
+        "disabled": _disabled_parts(last, disabled, enabled),
     }
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if only is not None:
         wanted = {*only, *(needed for system in systems() if system.name in only for needed in system.after)}
-        without = tuple(system.name for system in systems() if system.name not in wanted)
-    left_out = set(last.without if without is None else without) - set(added or ())
+        left_out = {system.name for system in systems()} - wanted
+    else:
+        left_out = _extended(last.without, without, "--without", "--with")
+    left_out -= set(added or ())
     optional = {system.name for system in systems() if system.is_optional}
     changes["added"] = tuple(sorted(optional & {*last.added, *(added or ()), *(only or ())} - left_out))
     if with_node is not None:
         left_out = left_out - {NODE} if with_node else left_out | {NODE}
     is_node = NODE not in left_out and can_run_node()
     return msgspec.structs.replace(last, **changes, without=tuple(sorted(left_out)), displaced=(), node=is_node)
+
+
+def _disabled_parts(
+    last: ClusterSettings, disabled: tuple[str, ...] | None, enabled: tuple[str, ...] | None
+) -> tuple[str, ...] | None:
+    """Return the parts that are off after ``--disable`` and ``--enable``, or None if neither was given."""
+    if disabled is None and enabled is None:
+        return None
+    if last.joined:
+        raise click.UsageError(
+            "a node that has joined follows its cluster: give --disable and --enable on the control plane"
+        )
+    if both := sorted(set(disabled or ()) & set(enabled or ())):
+        raise click.UsageError(f"--disable and --enable both name {both[0]}")
+    return tuple(sorted(_extended(last.disabled, disabled, "--disable", "--enable") - set(enabled or ())))
+
+
+def _extended(saved: tuple[str, ...], given: tuple[str, ...] | None, flag: str, undoing_flag: str) -> set[str]:
+    """Add a flag's names to the saved ones. An empty value, by which a script may mean to clear them, is refused."""
+    if given == () and saved:
+        raise click.UsageError(f"{flag} '' turns nothing back on: give {undoing_flag} {','.join(saved)}")
+    return {*saved, *(given or ())}
