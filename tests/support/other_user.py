@@ -1,6 +1,7 @@
 """Meets real refusals of the file system, which root never gets."""
 
 import contextlib
+import ctypes
 import os
 import tempfile
 from pathlib import Path
@@ -18,12 +19,16 @@ def public_folder():
 
 @contextlib.contextmanager
 def locked_out_of(folder, mode=0o000):
-    """Close ``folder`` for the block. Root takes another effective user id, so import what the block needs first."""
-    user, earlier = os.geteuid(), folder.stat().st_mode
+    """Close ``folder`` for the block. Root opens files as another user, so import what the block needs first.
+
+    That holds for this thread and those that it starts. pytest's own threads stay root's.
+    """
+    earlier = folder.stat().st_mode
+    set_user = ctypes.CDLL(None).setfsuid if os.geteuid() == 0 else lambda _uid: None
     folder.chmod(mode)
-    os.seteuid(user or NOBODY)
+    set_user(NOBODY)
     try:
         yield
     finally:
-        os.seteuid(user)
+        set_user(0)
         folder.chmod(earlier)
