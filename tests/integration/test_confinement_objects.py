@@ -8,7 +8,7 @@ from sextant.cluster.confinement.objects import model_paths, module_paths
 from sextant.testing.cluster import Cluster, ClusterOptions
 
 
-async def test_allowed_and_exempt_paths_are_granted_before_the_kinds_are_defined():
+async def test_only_allowed_paths_are_granted_before_the_kinds_are_defined():
     exemption = {"object": "InferenceService default/m", "generation": 1, "allow": ["/old/m.onnx", "127.0.0.1:80"]}
     lists = {
         "sextant-egress": {"allow": "# /commented\r\n /srv/models \r\n10.0.0.0/8"},
@@ -20,4 +20,4 @@ async def test_allowed_and_exempt_paths_are_granted_before_the_kinds_are_defined
             for namespace, content in (("kube-system", data), ("default", {"allow": "/of-a-tenant"})):
                 manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": content}
                 await client.create(CONFIGMAPS, manifest, namespace)
-        assert await model_paths(client) == await module_paths(client) == [Path("/srv/models"), Path("/old/m.onnx")]
+        assert await model_paths(client) == await module_paths(client) == [Path("/srv/models")]

@@ -1,6 +1,6 @@
 """The ports and addresses of a node's machine that Services and pods claim, and the administrator's policy for them.
 
-Nothing here does I/O. The API server records the claims of stored objects, and each node decides about claims.
+Nothing here does I/O. Each node decides about claims.
 """
 
 import contextlib
@@ -18,8 +18,7 @@ POLICY_NAMESPACE: Final = "kube-system"
 POLICY_NAME: Final = "sextant-ports"
 """The ConfigMap with the administrator's port policy."""
 EXEMPTIONS_NAME: Final = "sextant-ports-exemptions"
-"""The ConfigMap with the claims that stored objects made before the cluster had a port policy."""
-EXEMPTIONS_KEY: Final = "claims.v1"
+"""A ConfigMap without effect. Workers of 0.5.0 and earlier do not start unless they may watch it."""
 PORTS_ANNOTATION: Final = "sextant.dev/localhost-ports"
 """``"80:8880,443:8843"`` publishes exactly these Service ports at these local ports; ``""`` publishes none."""
 LOOPBACK_ANNOTATION: Final = "sextant.dev/node-loopback-ports"
@@ -67,11 +66,6 @@ class Claim:
 
     def __str__(self) -> str:
         return f"{self.kind} {self.address}:{self.port}/{self.protocol}"
-
-    @property
-    def record(self) -> str:
-        """The claim's line among the exemptions. It names no object, since a workload's pods are replaced."""
-        return f"{self.namespace} {self}"
 
     @property
     def is_otlp_host_port(self) -> bool:

@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING
 
 from sextant.apiserver._features import Feature
 from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
-from sextant.apiserver.egress import publish_local_registry, record_exemptions
+from sextant.apiserver.egress import publish_local_registry
 from sextant.apiserver.history.config import HistoryConfig
-from sextant.apiserver.port_exemptions import record_port_exemptions
 from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig, Extension
 from sextant.foundation.clock import Clock, SystemClock
@@ -45,10 +44,11 @@ class CompleteApiServer:
         self._edges = ControlPlaneFeatures(config.edges)
         self._history: History | None = None
         extensions: list[Extension] = [self._edges]
-        if Feature.BOOTSTRAP in self._edges.config.features:
-            extensions += [record_exemptions, record_port_exemptions]
-            if config.local_registry or not config.core.shared_store:  # else another control plane may have one
-                extensions.append(partial(publish_local_registry, config.local_registry))
+        knows_registry = (
+            config.local_registry or not config.core.shared_store
+        )  # else another control plane may have one
+        if Feature.BOOTSTRAP in self._edges.config.features and knows_registry:
+            extensions.append(partial(publish_local_registry, config.local_registry))
         if Feature.HISTORY in self._edges.config.features:
             extensions.append(partial(self._add_history, config.history))
         self.server = ApiServer(engine, config.core, self.clock, extensions=extensions)

@@ -10,7 +10,7 @@ from sextant.cluster.layout import Layout
 
 _READ: Final = "get list watch"
 _EVENTS: Final = "create patch | core | events"
-_EGRESS_POLICY: Final = "get | core | configmaps | sextant-egress sextant-egress-exemptions local-registry-hosting"
+_EGRESS_POLICY: Final = "get | core | configmaps | sextant-egress local-registry-hosting"
 _DEFINE: Final = "get create patch | apiextensions.k8s.io | customresourcedefinitions"
 _WEBHOOKS: Final = "admissionregistration.k8s.io | mutatingwebhookconfigurations validatingwebhookconfigurations"
 _MESH_GROUPS: Final = (

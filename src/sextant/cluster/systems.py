@@ -140,12 +140,13 @@ def _kubeconfig(name: str, layout: Layout) -> Path:
 
 
 def _telemetry(layout: Layout) -> list[str]:
-    from sextant.cluster.defaults.config_files import telemetry_configuration
+    from sextant.cluster.defaults.config_files import telemetry_configuration, verification_flags
     from sextant.cluster.pod_logs import pod_logs_configuration
 
     own = telemetry_configuration(layout)
     pod_logs = pod_logs_configuration(layout, load_settings(layout) or ClusterSettings(node=False))
-    return ["run", "otelcol", *(["--config", str(pod_logs)] if pod_logs else []), "--config", str(own)]
+    files = [*(["--config", str(pod_logs)] if pod_logs else []), "--config", str(own)]
+    return ["run", "otelcol", *files, *verification_flags(layout)]
 
 
 def _metrics(layout: Layout) -> list[str]:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, Self
+from typing import TYPE_CHECKING, Final, Self
 from urllib.parse import unquote, urlsplit
 
 from sextant.foundation.deferred import DeferredModule
@@ -34,8 +34,6 @@ Address = IPv4Address | IPv6Address
 ALLOW_LIST_NAMESPACE: Final = "kube-system"
 ALLOW_LIST_NAME: Final = "sextant-egress"
 """The ConfigMap whose key ``allow`` holds the administrator's allow-list."""
-EXEMPTIONS_NAME: Final = "sextant-egress-exemptions"
-"""The ConfigMap of egress exemptions: destinations that objects already used before the policy was introduced."""
 LOCAL_REGISTRY_NAMESPACE: Final = "kube-public"
 LOCAL_REGISTRY_NAME: Final = "local-registry-hosting"
 LOCAL_REGISTRY_KEY: Final = "localRegistryHosting.v1"
@@ -164,19 +162,6 @@ def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | 
     return (host.removesuffix(".") if address is None else ip_network(address)), port
 
 
-@dataclass(frozen=True, slots=True)
-class Exemption:
-    """An egress exemption: allow-list entries for destinations that an object used before the policy existed.
-
-    It applies to one generation of the object.
-    """
-
-    object: str
-    generation: int
-    allow: list[str]
-    version: Literal[1] = 1
-
-
 def entry_for(location: str) -> str:
     """Return the narrowest allow-list entry that covers a URL, a path or an image reference; "" if there is none."""
     if Path(location).root:
@@ -203,13 +188,10 @@ async def _nothing_allowed() -> AllowList:
 class EgressPolicy:
     """The egress policy for one API object: checks the addresses and files accessed on its behalf, to prevent SSRF.
 
-    The allow-list and exemptions are read only when a default rule would deny access, and are never cached.
+    The allow-list is read only when a default rule would deny access, and is never cached.
     """
 
     allow_list: Callable[[], Awaitable[AllowList]] = _nothing_allowed
-    exemptions: Callable[[], Awaitable[AllowList]] = _nothing_allowed
-    """Loads the destinations that the object used before the policy existed. Each use is reported to ``warn``."""
-    warn: Callable[[str], None] | None = None
     trusted: AllowList = AllowList()
     """Destinations that are always allowed, because they come from the system's own configuration."""
 
@@ -276,18 +258,11 @@ class EgressPolicy:
         """Return the first allow-list for which ``covers`` is true, or raise ``EgressDeniedError``.
 
         ``destination`` and ``reason``, why it is denied by default, go into the error. The trusted entries are tried
-        first, then the administrator's list, and the exemptions last, because using one causes a warning.
+        first, then the administrator's list.
         """
         if covers(allowed := self.trusted) or covers(allowed := await self.allow_list()):
             return allowed
-        if not covers(allowed := await self.exemptions()):
-            raise EgressDeniedError(destination, reason)
-        if self.warn is not None:
-            self.warn(
-                f"{destination} is {reason}, allowed only until this object is edited because it predates the egress "
-                f"policy: add it to the ConfigMap {ALLOW_LIST_NAMESPACE}/{ALLOW_LIST_NAME}"
-            )
-        return allowed
+        raise EgressDeniedError(destination, reason)
 
 
 def _resolved(text: str) -> Address:

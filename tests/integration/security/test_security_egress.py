@@ -12,16 +12,15 @@ import pytest
 from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
 from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
-from sextant.apiserver.egress import RECORDED_KEY, publish_local_registry, record_exemptions
-from sextant.client.resources import CONFIGMAPS, EVENTS
-from sextant.cluster.confinement.objects import model_paths
+from sextant.apiserver.egress import publish_local_registry
+from sextant.client.resources import CONFIGMAPS
+from sextant.cluster.upgrade._lost_exemptions import lost_destinations
 from sextant.foundation.lifecycle import running
-from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support.egress import allow
-from tests.support.onnxmodels import factor_of, put, times
+from tests.support.onnxmodels import put, times
 from tests.support.tenant_objects import ADDRESS_CASES, FILE_CASES, ISSUERS, MODELS, model, system_of
 from tests.support.waits import becomes, until
 
@@ -113,37 +112,22 @@ async def test_the_clusters_registry_is_allowed_but_not_where_it_redirects(clust
     assert (await cluster.client().list(CONFIGMAPS, "kube-public"))["items"] == []
 
 
-async def test_an_object_from_before_the_policy_works_with_a_warning_until_it_is_edited(cluster, mock, tmp_path):
-    client, server = cluster.client(), cluster.api.server
-    uris = {"url": f"http://{mock.address}/m.onnx", "file": put(tmp_path / "m.onnx", times(2)).as_uri()}
-    await allow(client, mock.address, tmp_path)
+async def test_an_old_exemption_allows_nothing_and_an_upgrade_names_it(cluster, mock):
+    client = cluster.client()
     async with system_of(cluster, MODELS):
-        await apply(cluster, *model("file:///never/loaded"), "idle")
-        for name, uri in uris.items():
-            await apply(cluster, *model(uri), name)
-            await shows(cluster, MODELS, "Loaded", name)
-    await allow(client)
-    await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in a store of an earlier release
-    await record_exemptions(server)
-    assert await model_paths(client) == [tmp_path / "m.onnx"]
-    await apply(cluster, *model(uris["url"]), "new")
-
-    async def warned():
-        events = (await client.list(EVENTS, "default"))["items"]
-        return {event["regarding"]["name"] for event in events if event["reason"] == "EgressExempted"}
-
-    async with system_of(cluster, MODELS) as inference:
-        await becomes(warned, set(uris))
-        for name in uris:
-            await becomes(lambda name=name: factor_of(inference, name), 2)
-        await shows(cluster, MODELS, DENIED, "new")
-        await apply(cluster, *model(f"http://{mock.address}/other"), "url")
-        await shows(cluster, MODELS, DENIED, "url")
-    assert "/other" not in mock.paths
-    await client.delete(CONFIGMAPS, "sextant-egress-exemptions", "kube-system")
-    await record_exemptions(server)  # as at the next start
-    names = [item["metadata"]["name"] for item in (await client.list(CONFIGMAPS, "kube-system"))["items"]]
-    assert "sextant-egress-exemptions" not in names
+        await apply(cluster, *model(f"http://{mock.address}/m.onnx"), "old")
+    uid = (await client.get(MODELS, "old", "default"))["metadata"]["uid"]
+    record = {"object": "inferenceservices default/old", "generation": 1, "allow": [mock.address, "hub.example:443"]}
+    exemptions = {"metadata": {"name": "sextant-egress-exemptions"}, "data": {uid: json.dumps(record), "b": "damaged"}}
+    await client.create(CONFIGMAPS, exemptions, "kube-system")
+    async with system_of(cluster, MODELS):
+        await shows(cluster, MODELS, DENIED, "old")
+    assert mock.paths == []
+    for is_from_0_1 in (False, True):
+        (line,) = await lost_destinations(client, is_from_0_1=is_from_0_1)
+        assert line.startswith(f"inferenceservices default/old will lose access to {mock.address}: ")
+    await allow(client, mock.address)
+    assert await lost_destinations(client, is_from_0_1=False) == []
 
 
 @pytest.mark.parametrize(

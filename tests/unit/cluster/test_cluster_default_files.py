@@ -63,7 +63,7 @@ def test_the_defaults_of_the_second_release_are_replaced(layout, second_release)
 
 
 @pytest.mark.slow
-def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, third_release):
+def test_a_released_collector_verifies_senders_also_if_it_was_edited(layout, third_release):
     environment = os.environ | {"PYTHONPATH": str(third_release / "src")}
     script = WRITE.replace("cli.layout", "cluster.layout")
     script = script.replace("cli.wiring import", "cluster.defaults import config_files as")
@@ -72,11 +72,20 @@ def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, thir
     released = file.read_text()
     assert "verify_senders" not in released
     assert "verify_senders" in config_files.telemetry_configuration(layout).read_text()
+    assert config_files.verification_flags(layout) == []
+
+    file.write_text(edited := released.replace("limit_mib: 512", "limit_mib: 64  # verify_senders"))
+    assert config_files.telemetry_configuration(layout).read_text() == edited
+    (telemetry,) = (system for system in SYSTEMS if system.name == "telemetry")
+    added = json.loads(telemetry.command(layout)[-1].removeprefix("yaml:"))
+    ((name, processor),) = added["processors"].items()
+    assert "127.0.0.0/8" in processor["verify_senders"]["trusted"]
+    firsts = {signal: one["processors"][:2] for signal, one in added["service"]["pipelines"].items()}
+    assert firsts == {signal: [name, "memory_limiter"] for signal in ("traces", "metrics", "logs")}
     assert config_files.telemetry_warning(layout, settings) == ""
 
-    file.write_text(edited := released.replace("limit_mib: 512", "limit_mib: 64"))
-    assert config_files.telemetry_configuration(layout).read_text() == edited
-    assert "has no 'verify_senders'" in config_files.telemetry_warning(layout, settings)
+    file.write_text("service: ${file:service.yaml}")
+    assert "write the pipelines out" in config_files.telemetry_warning(layout, settings)
     assert config_files.telemetry_warning(layout, ClusterSettings(without=("telemetry",))) == ""
 
 

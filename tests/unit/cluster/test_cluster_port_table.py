@@ -18,7 +18,6 @@ from sextant.api.hostports import Claim, PortPolicy
 from sextant.api.strategies.config import ConfigMapStrategy
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.allocators import ServiceAllocation
-from sextant.apiserver.port_exemptions import RECORDED_KEY, record_port_exemptions
 from sextant.client import resources as r
 from sextant.client.rest import WriteOptions
 from sextant.cluster.bundled.ingress import _gateway_manifests
@@ -31,6 +30,7 @@ from sextant.cluster.port_table import port_table
 from sextant.cluster.ports import LISTENERS
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.systems import BALANCER, SYSTEMS
+from sextant.cluster.upgrade._lost_exemptions import lost_ports
 from sextant.cluster.wiring.controlplane import control_plane_stages
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.images.registry.server import RegistryConfig
@@ -43,7 +43,6 @@ from sextant.node.net.ownership import Ownership
 from sextant.node.net.portguard import PortGuard
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.services.model import Endpoint, ServicePort, service_ports
-from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.clusters import CHECKOUT
 from tests.support.waits import becomes
@@ -396,36 +395,25 @@ async def test_external_ips_take_no_address_of_the_cluster(node):
     assert "another Service had it first" in node.warning()
 
 
-async def test_stored_claims_are_kept_with_a_warning_and_later_ones_are_not(cluster, node):
-    async def store(name, port, **spec):
-        await node.admin.create(
-            r.SERVICES, {"metadata": {"name": name}, "spec": {"ports": [{"port": port}], **spec}}, "red"
-        )
+async def test_an_old_exemption_allows_nothing_and_an_upgrade_names_it(node, tmp_path):
+    async def lost(*, is_from_0_1=False):
+        lines = await lost_ports(node.admin, Layout(tmp_path), is_from_0_1=is_from_0_1)
+        return [line.partition(": ")[0].removeprefix("namespace red will lose its ") for line in lines]
 
     await node.admin.create(r.NAMESPACES, {"metadata": {"name": "red"}})
-    await store("ssh", 22, externalIPs=[NODE_ADDRESS])
-    await store("locust", 8089, type="LoadBalancer")
-    await store("never-published", 9090, type="LoadBalancer")
-    container = {"name": "c", "image": "i", "ports": [{"containerPort": 1, "hostPort": 4317}]}
-    job = {"spec": {"template": {"spec": {"containers": [container], "restartPolicy": "Never"}}}}
-    await node.admin.create(
-        r.CRONJOBS, {"metadata": {"name": "j"}, "spec": {"schedule": "@daily", "jobTemplate": job}}, "red"
-    )
-    server = cluster.api.server
-    await record_port_exemptions(server)
-    with pytest.raises(StatusError, match="not found"):
-        await node.admin.get(r.CONFIGMAPS, hostports.EXEMPTIONS_NAME, "kube-system")
-
-    await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in the store of an earlier release
-    await record_port_exemptions(server)
-    await becomes(lambda: bool(node.guard.ownership.exemptions))
-    for claim in (node.external_ip(22, "TCP"), node.load_balancer(8089, "TCP"), node.host_port(4317, "TCP")):
-        is_honoured, message = await claim
-        assert is_honoured
-        assert "kept only because it was in use before; confirm that with the line 'red " in message
-    for claim in (node.external_ip(23, "TCP"), node.load_balancer(9090, "TCP"), node.host_port(8089, "TCP")):
-        assert not (await claim)[0]
-    assert not (await node.load_balancer(8089, "TCP", namespace="blue"))[0]
+    for name, port in (("jaeger", 16686), ("harmless", 8123), ("never-exempt", 9090)):
+        spec = {"type": "LoadBalancer", "ports": [{"port": port}]}
+        await node.admin.create(r.SERVICES, {"metadata": {"name": name}, "spec": spec}, "red")
+    claims = [f"LoadBalancer 127.0.0.1:{port}/TCP" for port in (16686, 8123, 9090)] + ["hostPort 0.0.0.0:4317/TCP"]
+    record = "".join(f"red {claim}\n" for claim in claims if "9090" not in claim)
+    exemptions = {"metadata": {"name": hostports.EXEMPTIONS_NAME}, "data": {"claims.v1": record}}
+    await node.admin.create(r.CONFIGMAPS, exemptions, "kube-system")
+    assert await lost() == [claims[0], claims[3]]
+    assert await lost(is_from_0_1=True) == [claims[0], claims[2]]
+    await node.configure("sextant-ports", allow="red 127.0.0.1:16686")
+    assert await lost() == [claims[3]]
+    assert not (await node.host_port(4317, "TCP"))[0]
+    assert await node.client.get(r.CONFIGMAPS, hostports.EXEMPTIONS_NAME, "kube-system"), "as earlier workers must"
 
 
 async def test_a_node_reads_no_other_config_map(node):

@@ -104,15 +104,13 @@ def test_a_namespace_that_may_not_publish_is_deployed_without_a_port(service_typ
     assert exposed(ownership, port, service_type)[::2] == ([port], [])
 
 
-def test_a_reserved_port_is_used_if_it_is_allowed_or_exempted():
+def test_a_reserved_port_is_used_if_it_is_allowed():
     table = [ReservedPort(port := free_port(), "the registry's")]
     with pytest.raises(DevError, match=f"the registry's .* with the line 'default 127.0.0.1:{port}'"):
         exposed(Ownership.configured(table, {}), port, "LoadBalancer")
     assert exposed(Ownership.configured(table, {}), port)[0] != [port]
     allowed = {"sextant-ports": {"allow": f"default 127.0.0.1:{port}"}}
-    exempted = {"sextant-ports-exemptions": {"claims.v1": f"default LoadBalancer 127.0.0.1:{port}/TCP"}}
-    for config_maps in (allowed, exempted):
-        assert exposed(Ownership.configured(table, config_maps), port, "LoadBalancer")[0] == [port]
+    assert exposed(Ownership.configured(table, allowed), port, "LoadBalancer")[0] == [port]
 
 
 def test_a_moved_port_comes_with_its_reason():

@@ -7,14 +7,12 @@ import pytest
 from sextant.addons.imagepolicy.definition import POLICIES, manifests
 from sextant.apimachinery.admission import admission_rule
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.egress import RECORDED_KEY, record_exemptions
 from sextant.client.controller.operator import install_definitions
 from sextant.client.discovery import Discovery
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, PODS
+from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
 from sextant.images.errors import CodedError
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import Access
-from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.egress import EgressPolicy
 from tests.support.egress import allow
@@ -105,25 +103,16 @@ async def test_outage_warning_strict_namespace_and_syntax(tmp_path):
             await client.create(PODS, pod(uncovered))
 
 
-async def test_a_wildcard_policy_asks_no_registry_on_loopback_unless_workloads_used_it_before(served, tmp_path):
+async def test_a_wildcard_policy_asks_no_registry_on_loopback(served):
     image, denied = await served.push(key=KEY), "which the egress policy denies"
-    async with guarded() as cluster, serving(tmp_path / "other") as other:
-        client, server = cluster.client(), cluster.api.server
+    async with guarded() as cluster:
+        client = cluster.client()
         for name in (image, "localhost/built-here"):
             await client.create(PODS, pod(name))
         await client.create(POLICIES, policy(BY_KEY))
         for name in (image, f"{served.address}/app:1"):
             with pytest.raises(StatusError, match=denied):
                 await client.create(PODS, pod(name))
-        await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in a store of an earlier release
-        await record_exemptions(server)
-        await client.get(CONFIGMAPS, "sextant-egress-exemptions", "kube-system")
-        await client.create(PODS, pod(image))
-        with pytest.raises(StatusError, match=denied):
-            await client.create(PODS, pod(f"{other.address.replace('127.0.0.1', 'localhost')}/app:1"))
-        await client.patch(POLICIES, "p", {"spec": {"exclude": [{"glob": "localhost/built-here"}]}})
-        with pytest.raises(StatusError, match=denied):
-            await client.create(PODS, pod(image))
 
 
 async def test_a_registry_with_a_host_directory_needs_no_entry_in_the_egress_policy(served, tmp_path):

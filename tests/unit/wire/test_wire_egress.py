@@ -126,24 +126,8 @@ async def test_the_address_that_was_checked_is_dialled_and_the_name_is_resolved_
     assert (asked, seen) == (["models.test"] * 2, [f"models.test:{port}"])
 
 
-async def test_an_exemption_warns_and_the_allow_list_does_not(mock):
-    async def listed():
-        return AllowList.of([f"127.0.0.1:{port}"])
-
-    (port, _), warnings = mock, []
-    assert await get(f"http://localhost:{port}", EgressPolicy(listed, listed, warnings.append)) == 200
-    assert warnings == []
-    assert await get(f"http://localhost:{port}", EgressPolicy(exemptions=listed, warn=warnings.append)) == 200
-    assert "predates the egress policy" in warnings[0]
-
-
-async def test_an_exemption_is_not_used_for_the_other_addresses_of_an_allowed_name():
+async def test_an_entry_does_not_cover_the_other_addresses_of_a_name():
     async def registry():
         return AllowList.of(["127.0.0.1:5000"])
 
-    async def exempted():
-        return AllowList.of(["localhost:5000"])
-
-    warnings = []
-    assert await EgressPolicy(registry, exempted, warnings.append).resolve("localhost", 5000) == ["127.0.0.1"]
-    assert warnings == []
+    assert await EgressPolicy(registry).resolve("localhost", 5000) == ["127.0.0.1"]

@@ -12,7 +12,7 @@ from sextant.api.loadbalancers import published_claims
 from sextant.foundation.jsonio import JSONObject
 
 _REFUSALS = ("LocalPortUnavailable", "PortRefused")
-_GRANTS = ("LocalPortPublished", "PortGranted", "PortExempted")
+_GRANTS = ("LocalPortPublished", "PortGranted")
 _PUBLISHED = re.compile(r"LoadBalancer ([\d.]+):\d")
 
 

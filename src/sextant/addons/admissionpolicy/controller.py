@@ -1,6 +1,5 @@
 """Loads each policy's module and registers its webhook."""
 
-from functools import partial
 from typing import Any
 
 from sextant.addons.admissionpolicy import program, wapc
@@ -55,7 +54,7 @@ class PolicyController:
     async def _reconcile(self, policy: Policy, ctx: Context[Any]) -> None:
         name, is_mutating = unique_name(policy), policy.spec.mutating
         try:
-            self._webhook.evaluators[name] = await self._evaluator(policy, ctx)
+            self._webhook.evaluators[name] = await self._evaluator(policy)
             wanted = webhook_configuration(policy, self._webhook.url, self._webhook.ca_bundle)
             await self._client.apply(_CONFIGURATIONS[is_mutating], wanted, field_manager=MANAGER, force=True)
         except SextantError as error:
@@ -66,7 +65,7 @@ class PolicyController:
         ctx.status.policy_status, ctx.status.mode = "active", policy.spec.mode
         ctx.conditions.set("PolicyActive", True, "PolicyActive", "The policy webhook has been created")
 
-    async def _evaluator(self, policy: Policy, ctx: Context[Any]) -> Evaluator:
+    async def _evaluator(self, policy: Policy) -> Evaluator:
         name, spec = unique_name(policy), policy.spec
         present = self._webhook.evaluators.get(name)
         if present and present.spec == spec:
@@ -75,7 +74,7 @@ class PolicyController:
             module = present.module
         else:
             location = spec.module if "://" in spec.module else f"registry://{spec.module}"
-            egress = egress_policy(self._client, policy.metadata, partial(ctx.event, "Warning"))
+            egress = egress_policy(self._client)
             module = await load_module(
                 location, {**wapc.HOST, **program.HOST}, self._image_policy, egress=egress if policy.namespace else None
             )

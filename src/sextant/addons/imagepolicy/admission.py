@@ -175,18 +175,14 @@ async def _access(review: Review[object], image: Reference, policies: list[Polic
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
     secrets = [await find("", "secrets", review.namespace, name.get("name", "")) for name in names]
-    egress = None if any(policy.names_registry(image) for policy in policies) else await _egress_policy(review)
+    egress = None if any(policy.names_registry(image) for policy in policies) else _egress_policy(review)
     return Access(secret_credentials(secrets), clock=review.clock, egress=egress, cluster_route=offered_route())
 
 
-async def _egress_policy(review: Review[object]) -> EgressPolicy:
-    """Return the egress policy that limits which registries admission may contact.
-
-    Its exemptions are tied to the ClusterImagePolicies, not to pods, since a workload's pods are new objects each time.
-    """
+def _egress_policy(review: Review[object]) -> EgressPolicy:
+    """Return the egress policy that limits which registries admission may contact."""
 
     async def read(namespace: str, name: str) -> dict[str, str]:
         return dict((await review.objects.find("", "configmaps", namespace, name) or {}).get("data") or {})
 
-    owners = [policy["metadata"] for policy in await review.objects.list(POLICIES.group, POLICIES.plural)]
-    return stored_egress_policy(read, owners, lambda message: review.warn(f"{POLICIES.kind}: {message}"))
+    return stored_egress_policy(read)

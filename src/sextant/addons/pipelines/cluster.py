@@ -9,7 +9,6 @@ import math
 import re
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from functools import partial
 
 from sextant.addons.pipelines.fetches import Fetches, InProgressError
 from sextant.addons.pipelines.git import GitRemote
@@ -30,7 +29,6 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
 from sextant.images.remote._cluster_route import ClusterRoute
 from sextant.images.remote.access import Access, parse_docker_config
-from sextant.wire.egress import EgressPolicy
 
 BY_OWNER = "owner"
 OBJECT_NAME = re.compile(r"[a-z0-9][-a-z0-9.]*")
@@ -130,7 +128,7 @@ class Cluster:
         files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
         credentials = parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets")
         return Access(
-            credentials, clock=self.client.clock, egress=self.egress_of(run), cluster_route=self.registry_route
+            credentials, clock=self.client.clock, egress=egress_policy(self.client), cluster_route=self.registry_route
         )
 
     async def remote_of(self, source: JSONObject, url: str) -> GitRemote:
@@ -146,12 +144,8 @@ class Cluster:
             ):
                 parts = ((secret.get("data") or {}).get(name, "") for name in ("username", "password"))
                 login = ":".join(base64.b64decode(part).decode(errors="replace") for part in parts)
-                return GitRemote(url, self.egress_of(source), login)
-        return GitRemote(url, self.egress_of(source))
-
-    def egress_of(self, obj: JSONObject) -> EgressPolicy:
-        """Return the egress policy for connections that are made on behalf of ``obj``."""
-        return egress_policy(self.client, obj["metadata"], partial(self.events.warning, obj))
+                return GitRemote(url, egress_policy(self.client), login)
+        return GitRemote(url, egress_policy(self.client))
 
     async def secret_value(self, namespace: str, name: str, key: str) -> bytes:
         """Return one value of a Secret. Raise ``RunError`` if it is missing or empty."""

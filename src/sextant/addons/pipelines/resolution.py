@@ -14,6 +14,7 @@ from sextant.addons.pipelines.model import v1beta1
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.model.runs import RunError, child_metadata, child_name
 from sextant.apimachinery.status import StatusError
+from sextant.client.egress import egress_policy
 from sextant.client.resources import ResourceType
 from sextant.client.rest import WriteOptions
 from sextant.foundation import yamlio
@@ -124,7 +125,7 @@ async def _from_git(cluster: Cluster, run: JSONObject, resource: ResourceType, p
     if secret := params.get("gitToken"):
         token = await cluster.secret_value(run["metadata"]["namespace"], secret, params.get("gitTokenKey", "token"))
         login = f"git:{token.decode(errors='replace').strip()}"
-    remote, path = GitRemote(params["url"], cluster.egress_of(run), login), params["pathInRepo"]
+    remote, path = GitRemote(params["url"], egress_policy(cluster.client), login), params["pathInRepo"]
     data, commit = await remote.read(params.get("revision") or "main", path, MAX_BUNDLED_BYTES)
     document = yamlio.load(as_utf8(data))
     checked = await _validated(cluster, run, resource, document)

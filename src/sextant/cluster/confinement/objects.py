@@ -3,11 +3,8 @@
 The supervisor looks them up, not the sandboxed system.
 """
 
-import logging
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
-
-import msgspec
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMES, ResourceType
@@ -15,14 +12,12 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.volumes.claims import host_directory
-from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME, AllowList, Exemption
+from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, AllowList
 
 _INFERENCE_SERVICES = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
 _CLUSTER_POLICIES = ResourceType(
     "policies.kubewarden.io", "v1", "clusteradmissionpolicies", "ClusterAdmissionPolicy", namespaced=False
 )
-
-logger = logging.getLogger("sextant.supervisor")
 
 
 async def model_paths(client: RestClient, own_volumes: Path | None = None) -> list[Path]:
@@ -58,17 +53,8 @@ async def module_paths(client: RestClient) -> list[Path]:
 
 
 async def _allowed_paths(client: RestClient) -> list[Path]:
-    """Return the host paths that namespaced objects may refer to under the egress policy.
-
-    Those are the paths on its allow-list, and the paths exempted for objects that predate the policy.
-    """
-    paths = AllowList.parse((await _data(client, ALLOW_LIST_NAME)).get("allow", "")).paths
-    for uid, record in (await _data(client, EXEMPTIONS_NAME)).items():
-        try:
-            paths += AllowList.of(msgspec.json.decode(record, type=Exemption).allow).paths
-        except msgspec.DecodeError as error:
-            logger.debug("the exemption %s allows nothing, as the system that reads it reports: %s", uid, error)
-    return list(paths)
+    """Return the host paths on the egress policy's allow-list, to which namespaced objects may refer."""
+    return list(AllowList.parse((await _data(client, ALLOW_LIST_NAME)).get("allow", "")).paths)
 
 
 async def _data(client: RestClient, name: str) -> dict[str, str]:

@@ -8,13 +8,15 @@ from pathlib import Path
 
 import orjson
 
+from sextant.cluster.defaults._sender_verification import added_verification
 from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.foundation import _presence
+from sextant.foundation import _presence, yamlio
 from sextant.foundation.errors import ConfigError
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.fingerprints import code_fingerprint
+from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.documents import as_utf8
 
 ALERTS_FILE = Path(__file__).with_name("alerts.yaml")
@@ -145,17 +147,11 @@ def telemetry_configuration(layout: Layout) -> Path:
         relocate_telemetry(former, layout)
     settings = load_settings(layout) or ClusterSettings(node=False)
     left_out = {*settings.without, *settings.displaced}
-    has_bridge = settings.node and os.geteuid() == 0  # a rootless node forwards its pods' connections to loopback
-    pod_processor = _POD_PROCESSOR.format(
-        kubeconfig=_quoted(layout.root / _KUBECONFIG),
-        gateway=settings.gateway,
-        jobs=", ".join((*JOB_NAMES, "pods")),
-        relayed="" if has_bridge else f"      relayed_pod_network: {settings.pod_cidr}\n",
-    )
+    has_bridge = _has_bridge(settings)
     text = TELEMETRY.format(
         directory=_quoted(layout.root / "telemetry"),
         pod_receiver=_POD_RECEIVER.format(gateway=settings.gateway) if has_bridge else "",
-        pod_processor=pod_processor if settings.node else "",
+        pod_processor=_pod_processor(layout, settings) if settings.node else "",
         receivers="otlp, otlp/pods" if has_bridge else "otlp",
         processors="memory_limiter, k8s_attributes" if settings.node else "memory_limiter",
         metrics_exporter="debug" if "metrics" in left_out else "otlp_http/metrics",
@@ -163,18 +159,49 @@ def telemetry_configuration(layout: Layout) -> Path:
     return _written(layout, layout.root / "telemetry.yaml", text)
 
 
-def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
-    """Return a warning if the user's own ``telemetry.yaml`` lets pods claim any identity; else ""."""
-    path = layout.root / "telemetry.yaml"
-    if not settings.node or settings.joined or "telemetry" in (*settings.without, *settings.displaced):
-        return ""
-    text = as_utf8(path.read_bytes()).decode(errors="replace") if _presence.exists(path) else None
-    if text is None or "verify_senders" in text or _is_unedited(text, layout.root):
-        return ""
-    return (
-        f"{path} was edited and has no 'verify_senders', so a pod can send telemetry in the name of another pod or of "
-        "the cluster: move the file away and restart to get today's default, or mention the key in a comment"
+def _has_bridge(settings: ClusterSettings) -> bool:
+    return settings.node and os.geteuid() == 0  # a rootless node forwards its pods' connections to loopback
+
+
+def _pod_processor(layout: Layout, settings: ClusterSettings) -> str:
+    return _POD_PROCESSOR.format(
+        kubeconfig=_quoted(layout.root / _KUBECONFIG),
+        gateway=settings.gateway,
+        jobs=", ".join((*JOB_NAMES, "pods")),
+        relayed="" if _has_bridge(settings) else f"      relayed_pod_network: {settings.pod_cidr}\n",
     )
+
+
+def verification_flags(layout: Layout) -> list[str]:
+    """Return the collector's flags that add the check of senders to the pipelines of ``telemetry.yaml`` without one."""
+    try:
+        added = _missing_verification(layout, load_settings(layout) or ClusterSettings(node=False))
+    except TypeError:  # ``telemetry_warning`` says so
+        return []
+    return ["--config", f"yaml:{json.dumps(added, ensure_ascii=False)}"] if added else []
+
+
+def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
+    """Return a warning if the check of senders cannot be added to the user's own ``telemetry.yaml``; else ""."""
+    if settings.joined or "telemetry" in (*settings.without, *settings.displaced):
+        return ""
+    try:
+        _missing_verification(layout, settings)
+    except TypeError as error:
+        return (
+            f"{layout.root / 'telemetry.yaml'}: {error}, so a pod may be able to send telemetry in the name of "
+            "another pod or of the cluster: write the pipelines out, without references"
+        )
+    return ""
+
+
+def _missing_verification(layout: Layout, settings: ClusterSettings) -> JSONObject:
+    try:
+        config = yamlio.load(as_utf8(_presence.read_settings(layout.root / "telemetry.yaml") or b""), [])
+    except ConfigError, yamlio.YAMLError, UnicodeError:  # the collector says what is wrong with it, and does not start
+        return {}
+    processor = yamlio.load(_pod_processor(layout, settings))["k8s_attributes"]
+    return added_verification(config or {}, processor) if settings.node else {}
 
 
 def relocate_telemetry(old: Layout, new: Layout) -> None:

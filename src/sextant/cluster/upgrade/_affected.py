@@ -19,6 +19,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision import _deferred_check
 from sextant.cluster.supervision._object_warnings import unenforced_restrictions
+from sextant.cluster.upgrade._lost_exemptions import lost_destinations, lost_ports
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation._reporting import report_result, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
@@ -61,9 +62,17 @@ def _origin(layout: Layout, settings: ClusterSettings) -> str:
 async def _ask_cluster(layout: Layout, origin: str) -> list[str]:
     client = remote_endpoint(layout.kubeconfig).client("sextant")
     try:
-        return await find_affected(client, _FROM_0_1 if origin == "0.1.0" else _FROM_LATER)
+        return await find_affected(client, _checks(layout, is_from_0_1=origin == "0.1.0"))
     finally:
         await client.close()
+
+
+def _checks(layout: Layout, *, is_from_0_1: bool) -> dict[str, Check]:
+    return {
+        **(_FROM_0_1 if is_from_0_1 else _FROM_LATER),
+        "exemptions from the port policy": partial(lost_ports, layout=layout, is_from_0_1=is_from_0_1),
+        "exemptions from the egress policy": partial(lost_destinations, is_from_0_1=is_from_0_1),
+    }
 
 
 async def find_affected(client: RestClient, checks: Mapping[str, Check] | None = None) -> list[str]:

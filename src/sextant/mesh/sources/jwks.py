@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from sextant.client.egress import shared_egress_policy
+from sextant.client.egress import egress_policy
 from sextant.client.rest import RestClient
 from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
@@ -113,7 +113,4 @@ class JwksResolver:
         configs = self._wanted[uri]
         if self._client is None or not all(config.uid for config in configs):
             return EgressPolicy().trusting("127.0.0.0/8", "::1")
-        objects = [
-            {key: getattr(config, key) for key in ("namespace", "name", "uid", "generation")} for config in configs
-        ]
-        return shared_egress_policy(self._client, objects)
+        return egress_policy(self._client)

@@ -14,7 +14,7 @@ from typing import Final
 from urllib.parse import unquote
 from weakref import WeakValueDictionary
 
-from sextant.client.egress import shared_egress_policy
+from sextant.client.egress import egress_policy
 from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, ResourceType
 from sextant.client.rest import RestClient
@@ -218,8 +218,7 @@ class WasmFetcher:
         """Return a plugin's egress policy. One from a file is the administrator's, so it may use loopback addresses."""
         if self._client is None or not plugin.uid:
             return EgressPolicy().trusting("127.0.0.0/8", "::1")
-        metadata = {key: getattr(plugin, key) for key in ("namespace", "name", "uid", "generation")}
-        return shared_egress_policy(self._client, [metadata])
+        return egress_policy(self._client)
 
 
 def _check_digest(request: ModuleRequest, found: str) -> None:

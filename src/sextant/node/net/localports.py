@@ -46,7 +46,7 @@ from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMak
 from sextant.node.net.holders import PortHolders
 from sextant.node.net.hostpods import HostNetworkPods
 from sextant.node.net.ownership import Verdict
-from sextant.node.net.portguard import EXEMPTED, PortGuard
+from sextant.node.net.portguard import PortGuard
 from sextant.node.services.model import is_ipv4
 
 __all__ = ["FIRST_UNPRIVILEGED_PORT", "PORTS_ANNOTATION", "PRIVILEGED_PORT_OFFSET", "LocalPortPublisher", "local_ports"]
@@ -160,8 +160,6 @@ class LocalPortPublisher:
                     problems.append((service, UNAVAILABLE, self._unavailable(service, route, verdict.message)))
                     continue
                 wanted[route] = service
-                if verdict.message:
-                    problems.append((service, EXEMPTED, f"127.0.0.1:{route.local_port}: {verdict.message}"))
         for route in self._forwarders.keys() - wanted.keys():
             await self._forwarders.pop(route).stop()
         for route, service in wanted.items():

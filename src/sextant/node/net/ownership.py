@@ -7,8 +7,6 @@ from typing import Self
 
 from sextant.api.hostports import (
     EVERY_ADDRESS,
-    EXEMPTIONS_KEY,
-    EXEMPTIONS_NAME,
     LOOPBACK,
     OTLP_KEY,
     POLICY_NAME,
@@ -19,7 +17,7 @@ from sextant.api.hostports import (
 )
 from sextant.wire.egress import ALLOW_LIST_NAME, AllowList, is_localhost_name
 
-CONFIG_MAPS = (POLICY_NAME, EXEMPTIONS_NAME, ALLOW_LIST_NAME)
+CONFIG_MAPS = (POLICY_NAME, ALLOW_LIST_NAME)
 """The ConfigMaps of ``POLICY_NAMESPACE`` that bear on claims."""
 _POLICY = f"the ConfigMap {POLICY_NAMESPACE}/{POLICY_NAME}"
 
@@ -36,7 +34,7 @@ class ReservedPort:
     holder: str = ""
     """``NAMESPACE/NAME`` of the Service for which the port is kept, if any."""
     is_bound: bool = False
-    """Whether a system binds the port when it starts. No LoadBalancer ever had such a port, so none is exempt."""
+    """Whether a system binds the port when it starts."""
     is_lendable: bool = False
     """Whether it is the port of a registry that is off."""
     is_off: bool = False
@@ -56,7 +54,7 @@ class ReservedPort:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The decision about a claim. The ``message`` of a claim that is honoured is a warning, or ""."""
+    """The decision about a claim. The ``message`` says why it is refused."""
 
     is_honoured: bool = True
     message: str = ""
@@ -68,7 +66,6 @@ class Ownership:
 
     reserved: tuple[ReservedPort, ...] = ()
     policy: PortPolicy = field(default_factory=PortPolicy)
-    exemptions: frozenset[str] = frozenset()
     node_addresses: frozenset[str] = frozenset()
     networks: Mapping[IPv4Network, str] = field(default_factory=dict)
     """The cluster's address ranges, each with what it is for."""
@@ -79,7 +76,6 @@ class Ownership:
         return cls(
             (*reserved, *_egress_ports(config_maps.get(ALLOW_LIST_NAME, {}).get("allow", ""))),
             PortPolicy.parse(config_maps.get(POLICY_NAME, {})),
-            frozenset(config_maps.get(EXEMPTIONS_NAME, {}).get(EXEMPTIONS_KEY, "").splitlines()),
         )
 
     def judge(self, claim: Claim) -> Verdict:
@@ -94,8 +90,6 @@ class Ownership:
         if not reason:
             return Verdict()
         remedy = f"with the line '{claim.namespace} {claim.address}:{claim.port}' under 'allow' in {_POLICY}"
-        if claim.record in self.exemptions and not (row and row.is_bound and claim.kind == "LoadBalancer"):
-            return Verdict(True, f"{reason}, and is kept only because it was in use before; confirm that {remedy}")
         if claim.is_otlp_host_port:
             remedy += f", or only on the node's IP with '{claim.namespace}' under '{OTLP_KEY}'"
         return Verdict(False, f"{reason} (an administrator can allow it {remedy})")

@@ -31,7 +31,6 @@ from sextant.node.services.model import ServicePort, cluster_ip_owners
 from sextant.wire.http.messages import TransportError
 
 REFUSED = "PortRefused"
-EXEMPTED = "PortExempted"
 GRANTED = "PortGranted"
 LIST_SECONDS = 10.0
 POLL_SECONDS = 10.0
@@ -134,10 +133,8 @@ class PortGuard:
             f"{claim}: {verdict.message}" for claim, verdict in verdicts.items() if not verdict.is_honoured
         ]:
             return "; ".join(refusals)
-        for claim, verdict in verdicts.items():
-            if verdict.message:
-                self._events.warning(pod, EXEMPTED, f"{claim}: {verdict.message}")
-            elif row := self.ownership.reservation(claim):
+        for claim in verdicts:
+            if row := self.ownership.reservation(claim):
                 self._events.normal(pod, GRANTED, f"{claim}: allowed, so the pod gets a port that is {row.reason}")
         for claim in filter(self.is_on_node_ip_only, claims):
             kept = f"the bundled collector keeps {hostports.LOOPBACK} and its Service"
@@ -147,17 +144,16 @@ class PortGuard:
     def screen(self, services: Sequence[JSONObject], ports: Iterable[ServicePort]) -> list[ServicePort]:
         """Return the Services' ``ports`` without the node ports and external IPs that are refused.
 
-        Each refusal and each exemption is recorded as an event of its Service, and so is its end.
+        Each refusal is recorded as an event of its Service, and so is its end.
         """
         refused, reported = set(), {}
         self._warnings = []
         for service, claim, verdict in self._verdicts(services):
+            key = (meta.uid(service), claim)
             if not verdict.is_honoured:
                 refused.add((claim.namespace, claim.service, claim.address, claim.port, claim.protocol))
-            key = (meta.uid(service), claim)
-            if verdict.message:
                 reported[key] = verdict.message
-                warning = (service, EXEMPTED if verdict.is_honoured else REFUSED, f"{claim}: {verdict.message}")
+                warning = (service, REFUSED, f"{claim}: {verdict.message}")
                 self._warnings.append(warning)
                 if self._reported.get(key) != verdict.message:
                     self._events.warning(*warning)

@@ -1,6 +1,5 @@
 """The InferenceService controller. Revisions are stored in the status, so a canary survives a restart."""
 
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -124,7 +123,7 @@ class InferenceServiceController:
         return [replace(one, digest=one.digest or models[one.version, one.storage_uri].digest) for one in revisions]
 
     async def _load(self, service: InferenceService, ctx: Context[InferenceService], revision: Revision) -> Fetched:
-        egress = egress_policy(self._client, service.metadata, partial(ctx.event, "Warning"))
+        egress = egress_policy(self._client)
         storage = Storage(self._client, service.namespace, self._image_policy, egress, self._volumes, self._backend)
         stored = {"metadata": service.metadata, "spec": msgspec.to_builtins(service.spec)}
         secrets, problems = await read_secrets(self._client, stored) if _is_artifact(revision) else ([], [])
