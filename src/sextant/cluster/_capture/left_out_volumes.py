@@ -8,7 +8,7 @@ import orjson
 from sextant.apimachinery import meta
 from sextant.cluster._keys.encrypted_objects import decrypted
 from sextant.cluster.layout import Layout
-from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import KeyValue
 
 VOLUME_KEYS = b"/registry/persistentvolumes/"
@@ -38,11 +38,11 @@ def left_out_volumes(layout: Layout, stored: list[KeyValue], saved: Iterable[str
     return found
 
 
-def _is_provisioned(volume: JSONMapping) -> bool:
+def _is_provisioned(volume: JSONObject) -> bool:
     return meta.annotations(volume).get(_PROVISIONED_BY) == _PROVISIONER
 
 
-def _may_hold_data(volume: JSONMapping) -> bool:
+def _may_hold_data(volume: JSONObject) -> bool:
     """Whether a volume has been claimed, is not about to be deleted and, if provisioned, has got its directory."""
     spec, phase = volume["spec"], (volume.get("status") or {}).get("phase")
     is_going = phase == "Released" and spec.get("persistentVolumeReclaimPolicy") == "Delete"
@@ -50,7 +50,7 @@ def _may_hold_data(volume: JSONMapping) -> bool:
     return bool(spec.get("claimRef")) and not is_going and not is_unused
 
 
-def _place(volume: JSONMapping) -> str:
+def _place(volume: JSONObject) -> str:
     if _is_provisioned(volume):
         return "not on this machine"
     for kind, source in volume["spec"].items():
