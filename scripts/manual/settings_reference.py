@@ -14,6 +14,7 @@ from sextant.extension import flags as component_flags
 from sextant.foundation._reasons import by_name
 from sextant.mesh import program as istiod
 from sextant.mesh.model import settings as mesh_config
+from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
 from sextant.mesh.model._without_effect import MESH_FIELDS, PROXY_FIELDS
 from sextant.metrics.flags import FLAGS
 from sextant.runtime import configfile
@@ -122,6 +123,11 @@ def settings_page() -> str:
             f"Of `defaultConfig`, it applies {_names(mesh_config._OF_DEFAULT_CONFIG)}.",
             _table(PROXY_FIELDS),
             "Of its `tracing`, only `sampling` applies. A warning names each ignored or unknown field.",
+            "These are refused, unless they are empty or ask for what the mesh does anyway:",
+            _table(
+                REFUSED_MESH_FIELDS | {f"defaultConfig.{name}": why for name, why in REFUSED_PROXY_FIELDS.items()},
+                "Why they are refused",
+            ),
         ],
     }
     return HEAD + "".join("\n\n".join([f"\n## {title}", *parts]) + "\n" for title, parts in sections.items())
@@ -135,8 +141,8 @@ def _components() -> str:
     return "\n".join(lines)
 
 
-def _table(reasons: Mapping[str, str]) -> str:
-    return "\n".join(["| Settings | Why they have no effect |", "| --- | --- |", *_rows(reasons)])
+def _table(reasons: Mapping[str, str], heading: str = "Why they have no effect") -> str:
+    return "\n".join([f"| Settings | {heading} |", "| --- | --- |", *_rows(reasons)])
 
 
 def _rows(reasons: Mapping[str, str]) -> list[str]:

@@ -45,7 +45,7 @@ from sextant.store.engine import DeleteRangeRequest, PutRequest
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import TransportError
 from tests.support.cli_runner import CliRunner
-from tests.support.ingresses import certificate, ingress, ingress_class
+from tests.support.ingresses import annotated, certificate, ingress, ingress_class
 from tests.support.meshes import world_of
 from tests.support.peers import peer
 from tests.support.waits import becomes
@@ -295,7 +295,7 @@ async def test_disabling_the_kinds_leaves_stored_policies_in_force(up, tmp_path)
     [("0.1.0", {"site"}, "istio-system"), ("0.2.0", {"site", "chart", "later"}, "default")],
 )
 async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, release, served, holder):
-    secrets = certificate("cert"), certificate("istio-system/cert")
+    secrets = certificate("cert"), annotated(certificate("istio-system/cert"), "shared-with", "*")
     async with up() as cluster:
         await create(cluster.admin, resources.NAMESPACES, "istio-system")
         for secret in secrets:

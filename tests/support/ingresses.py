@@ -35,6 +35,12 @@ def certificate(key, *hosts, age=0):
     return secret(key, {"tls.crt": pair.chain, "tls.key": pair.key})
 
 
+def annotated(manifest, name, value):
+    """Add one of Sextant's own annotations."""
+    manifest["metadata"].setdefault("annotations", {})[f"sextant.dev/{name}"] = value
+    return manifest
+
+
 def ingress_class(name="istio", controller="istio.io/ingress-controller"):
     """The default is the bundled gateway's."""
     metadata = {"name": name, "labels": {"app.kubernetes.io/managed-by": "sextant"} if name == "istio" else {}}

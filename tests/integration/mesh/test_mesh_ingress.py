@@ -14,14 +14,14 @@ from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.generate._ingress_access import ACCESS
 from sextant.mesh.kubernetes.ingress_notices import notices
-from sextant.mesh.model.config import TLS_HOSTS_KEY
+from sextant.mesh.model.config import RULE_HOSTS_KEY, TLS_HOSTS_KEY
 from sextant.mesh.model.ingress_tls import OWNERS_NAME
 from sextant.testing.mesh import LocalMesh
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError, WebSocketResponse
 from sextant.wire.tls import ClientTLS, ServerTLS
-from tests.support.ingresses import AUTHORITY, NGINX, certificate, ingress, ingress_class, secret
+from tests.support.ingresses import AUTHORITY, NGINX, annotated, certificate, ingress, ingress_class, secret
 from tests.support.meshes import needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-ingress")]
@@ -97,6 +97,11 @@ def tenant(mesh, namespace, workload):
     return service, {"kind": "EndpointSlice", "metadata": metadata, **endpoints}
 
 
+def faults(mesh, namespace, name="site"):
+    found = notices(mesh.control.world, mesh.control.world.get("Ingress", namespace, name), SystemClock().now())
+    return [notice.reason for notice in found if notice.port]
+
+
 async def presents(mesh, tls_secret, host="a.test"):
     """Whether the gateway presents the certificate of this Secret for a host."""
     context = ssl.create_default_context(cadata=AUTHORITY.roots)
@@ -126,17 +131,23 @@ async def test_a_certificate_is_issued_through_a_solver_and_renewed(mesh):
 
 
 async def test_the_own_secret_precedes_the_shared_one_and_no_other_is_used(mesh):
-    own, shared = certificate("blue/cert"), certificate("cert")
+    own, shared = certificate("blue/cert"), annotated(certificate("cert"), "shared-with", "green, blue")
     site = (*tenant(mesh, "blue", "web-v1"), ingress("blue/site", tls="cert"))
     await serve(mesh, *site, own, shared)
     assert await presents(mesh, own)
     await serve(mesh, *site, shared, *tenant(mesh, "red", "web-v2"), ingress("red/site", "/red"))
     assert await presents(mesh, shared)
-    assert (await get(mesh, "/red", tls=TRUST)).workload == "web-v2"
+    assert (await get(mesh, "/red", tls=TRUST)).workload == "web-v1"
     assert (await get(mesh)).status == 200
-    await serve(mesh, *site, certificate("red/cert"))
-    with pytest.raises(TransportError):
-        await get(mesh, tls=TRUST)
+    for withheld in (
+        certificate("red/cert"),
+        certificate("cert"),
+        annotated(certificate("cert"), "shared-with", "red"),
+    ):
+        await serve(mesh, *site, withheld)
+        with pytest.raises(TransportError):
+            await get(mesh, tls=TRUST)
+    assert faults(mesh, "blue") == ["TLSSecretNotShared"]
 
 
 @pytest.mark.parametrize("host", ["a.test", "*.test"])
@@ -451,6 +462,23 @@ async def test_a_preflight_may_forbid_caching(mesh):
         ({"auth_tls_secret": "default/ca"}, 503),
         ({"configuration_snippet": "add_header a b#c; deny all;"}, 503),
         ({"configuration_snippet": '# deny all;\nmore_set_headers "A: b; deny";', "limit_rps": "1"}, 200),
+        ({"configuration_snippet": "proxy_set_header X-User $remote_user;"}, 503),
+        ({"configuration_snippet": 'more_set_headers -s 404 "A: b";'}, 503),
+        ({"configuration_snippet": "add_header Cache-Control max-age=600;"}, 503),
+        ({"configuration_snippet": "proxy_set_header A ''; proxy_set_header B $http_a;"}, 503),
+        ({"configuration_snippet": "proxy_set_header :path /admin;"}, 503),
+        ({"configuration_snippet": "proxy_set_header Upgrade $http_upgrade; gzip on;"}, 200),
+        ({"server_snippet": "proxy_hide_header X-Internal;"}, 503),
+        ({"server_snippet": "large_client_header_buffers 4 16k;"}, 200),
+        ({"enable_modsecurity": "true"}, 503),
+        ({"enable_modsecurity": "false", "modsecurity_snippet": "SecRuleEngine On"}, 200),
+        ({"limit_connections": "10"}, 503),
+        ({"limit_rps": "many"}, 503),
+        ({"ssl_passthrough": "true"}, 503),
+        ({"server_alias": "b.test"}, 503),
+        ({"rewrite_target": "/a?b=c"}, 503),
+        ({"force_ssl_redirect": "yes"}, 503),
+        ({"proxy_buffering": "on", "proxy_read_timeout": "long", "limit_rate": "0"}, 200),
     ],
 )
 async def test_access_is_checked_by_the_real_address_or_closed(mesh, annotations, status):
@@ -459,7 +487,7 @@ async def test_access_is_checked_by_the_real_address_or_closed(mesh, annotations
 
 
 async def test_a_server_snippet_that_denies_closes_the_host_for_its_namespace_only(mesh):
-    denying = ingress("a", "/a", server_snippet="location /b { deny all; }")
+    denying = annotated(ingress("a", "/a", server_snippet="location /b { deny all; }"), "shared-hosts", "true")
     await serve(mesh, denying, ingress("b", "/b"), *tenant(mesh, "red", "web-v2"), ingress("red/c", "/c"))
     assert [(await get(mesh, path)).status for path in ("/a", "/b", "/c")] == [503, 503, 200]
 
@@ -523,18 +551,25 @@ async def test_no_path_or_annotation_makes_envoy_reject_the_routes_of_others(mes
         "session-cookie-max-age",
         "denylist-source-range",
         "backend-protocol",
+        "limit-rpm",
+        "upstream-vhost",
+        "x-forwarded-prefix",
     ]
+    directives = ['proxy_set_header A "{}";', "proxy_set_header {} b;", "more_set_headers 'A: {}';", "add_header A {};"]
     pieces = [*"/%$\\\"'()[]{}?#*:;, \n\0é019k", "$1", "https://a", "%REQ(", "999999999", "x{1000}", "\\Q", "::1"]
     rng, sites = random.Random(1), []
 
     def text(start=""):
         return start + "".join(rng.choices(pieces, k=rng.randint(1, 3)))
 
-    for number in range(150):
+    for number in range(600):
         switches = {"use_regex": rng.choice("01"), "enable_cors": "true", "affinity": "cookie"}
         site = ingress(f"s{number}", text("/"), host=f"h{number}.test", **switches)
         starts = ("", "", "/", "http://a")
-        site["metadata"]["annotations"] |= {NGINX + name: text(rng.choice(starts)) for name in rng.sample(names, 5)}
+        name, value = rng.choice(names), text(rng.choice(starts))  # just one, as an invalid one closes the Ingress
+        if number % 4 == 0:
+            name, value = "configuration-snippet", rng.choice(directives).format(text())
+        site["metadata"]["annotations"][NGINX + name] = value
         sites.append(site)
     await serve(mesh, ingress(), *sites)
     assert (await get(mesh)).status == 200
@@ -751,3 +786,65 @@ async def test_the_default_certificate_serves_until_a_host_has_its_own(mesh):
     assert (await get(mesh, tls=TRUST)).status == 200
     await serve(mesh, default, own, ingress(tls="cert"))
     assert await presents(mesh, own)
+
+
+async def test_the_header_directives_of_a_snippet_apply(mesh):
+    snippet = """
+        proxy_set_header X-Remote-User "";
+        proxy_set_header X-Origin "$scheme://${host} 100%";
+        proxy_set_header X-Copy $http_x_absent;
+        proxy_set_header Authorization $http_authorization;
+        proxy_hide_header X-User;
+        more_clear_headers WWW-Authenticate;
+        more_set_headers "X-Frame-Options: DENY" 'Content-Security-Policy: a; b';
+        add_header Set-Cookie c=3 always;
+    """
+    others = {"upstream_vhost": "inner.test", "x_forwarded_prefix": "/shop"}
+    await serve(mesh, ingress(to="login", by="nginx", configuration_snippet=snippet, **others))
+    forged = dict.fromkeys(("x-remote-user", "x_remote-user", "x-origin", "x-copy", "x-forwarded-prefix"), "admin")
+    answer = await get(mesh, "/", SESSION | forged | {"authorization": "Bearer a"})
+    seen = {name: ASKED[-1].headers.get(name) for name in (*forged, "authorization", "x-forwarded-host")}
+    assert {name: value for name, value in seen.items() if value} == {
+        "x-origin": "http://a.test 100%",
+        "x-forwarded-prefix": "/shop",
+        "authorization": "Bearer a",
+        "x-forwarded-host": "a.test",
+    }
+    assert ASKED[-1].headers.get("host") == "inner.test"
+    assert "x-user" not in answer.headers
+    assert "www-authenticate" not in answer.headers
+    assert (answer.headers.get("x-frame-options"), answer.headers.get("content-security-policy")) == ("DENY", "a; b")
+    assert answer.headers.get_all("set-cookie") == ["a=1", "b=2", "c=3"]
+
+
+@pytest.mark.parametrize(
+    ("annotations", "served"),
+    [
+        ({"limit_rpm": "1"}, [6, 6]),
+        ({"limit_rpm": "2", "limit_rps": "1000", "limit_burst_multiplier": "1"}, [3, 3]),
+        ({"limit_rpm": "1", "limit_whitelist": "192.0.2.1"}, [10, 6]),
+    ],
+)
+async def test_each_client_has_its_own_rate_limit(mesh, annotations, served):
+    options = "defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}"
+    await serve(mesh, ingress(**annotations), ingress("free", "/free"), options=options)
+    for client, count in zip(("192.0.2.1", "192.0.2.2"), served, strict=True):
+        statuses = [(await get(mesh, "/", {"x-forwarded-for": client})).status for _ in range(10)]
+        assert statuses == [200] * count + [503] * (10 - count)
+        assert (await get(mesh, "/free", {"x-forwarded-for": client})).status == 200
+
+
+async def test_a_host_has_one_owner_over_plain_http_unless_that_shares_it(mesh):
+    record = obj("ConfigMap", "", OWNERS_NAME) | {"data": {RULE_HOSTS_KEY: "a.test red\n"}}
+    tenants = (*tenant(mesh, "blue", "web-v1"), *tenant(mesh, "red", "web-v2"))
+    rival = ingress("blue/site", "/login")
+    await serve(mesh, *tenants, ingress("red/site"), rival, record)
+    assert (await get(mesh, "/login")).workload == "web-v2"
+    assert faults(mesh, "blue") == ["HostTaken"]
+    certified = annotated(ingress("blue/site", "/login", tls="cert"), "shared-hosts", "true")
+    await serve(mesh, *tenants, ingress("red/site"), certified, certificate("blue/cert"), record)
+    assert (await get(mesh, "/login")).workload == "web-v2"
+    with pytest.raises(TransportError):
+        await get(mesh, tls=TRUST)
+    await serve(mesh, *tenants, annotated(ingress("red/site"), "shared-hosts", "true"), rival, record)
+    assert [(await get(mesh, path)).workload for path in ("/", "/login")] == ["web-v2", "web-v1"]

@@ -112,17 +112,17 @@ async def test_an_older_ingress_cannot_be_edited_to_take_a_tls_host(client):
 
     await becomes(is_recorded)
     await client.patch(r.INGRESSES, "elder", ingress("blue/elder", host="shop.test", tls="cert"), "blue")
-    await has_event(client, "blue/elder", "TLSHostTaken: namespace red already serves https://shop.test")
+    await has_event(client, "blue/elder", "TLSHostTaken: namespace red already serves shop.test")
     await client.delete(r.INGRESSES, "shop", "red")
     await has_event(client, "blue/elder", "served at https://shop.test:8843")
 
 
 async def test_each_annotation_without_effect_has_an_event(client):
     users = secret("users", {"auth": "ann:$6$salt$hash"})
-    options = {"limit_rps": "5", "proxy_body_size": "10MB", "auth_url": "http://login.test"}
+    options = {"proxy_buffering": "on", "proxy_body_size": "10MB", "auth_url": "http://login.test"}
     await create(client, users, ingress("noted", host="n.test", auth_type="basic", auth_secret="users", **options))
-    await has_event(client, "noted", "AnnotationIgnored", "/limit-rps is not supported")
-    await has_event(client, "noted", "AnnotationIgnored", "'10MB' is not a size")
+    await has_event(client, "noted", "AnnotationIgnored", "/proxy-buffering is not supported")
+    await has_event(client, "noted", "AccessClosed", "'10MB' is not a size")
     await has_event(client, "noted", "AccessClosed", "no Service, Ingress or ServiceEntry serves login.test:80/")
     await has_event(client, "noted", "AccessClosed", "has no line USER:HASH")
     await has_addresses(client, "noted", faulty(80, "AccessClosed"))

@@ -211,6 +211,16 @@ async def test_the_webhook_warns_of_a_field_without_effect(pilot):
     assert "Warning: spec.trafficPolicy.loadBalancer.zoneAwareLbSetting is not supported" in applied.err
 
 
+async def test_the_webhook_refuses_a_mesh_config_that_cannot_be_applied(pilot):
+    def apply(name):
+        metadata, data = {"name": name, "namespace": "istio-system"}, {"mesh": "discoverySelectors: [{}]"}
+        manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+        return pilot.kubectl("apply -n istio-system --dry-run=server -f -", stdin=json.dumps(manifest))
+
+    assert "discoverySelectors is not supported" in apply("istio").err
+    assert apply("other").code == 0
+
+
 async def test_a_nack_shows_in_proxy_status_and_as_an_event_on_the_pod(pilot):
     pilot.kubectl.ok("run picky --image=none")
     token = pilot.kubectl.ok("create token default --audience=istio-ca").strip()

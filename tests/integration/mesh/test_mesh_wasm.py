@@ -239,8 +239,7 @@ async def test_an_invalid_plugin_is_refused_and_fails_closed_and_a_failed_fetch_
     assert not snapshot_for(world, Workload(), ())[EXTENSION].resources
     (served,) = snapshot_for(world, Workload(label_items=frozenset({("a", "b")})), ())[EXTENSION].resources.values()
     assert document_of(served)["typed_config"]["rules"] == {}
-    world = world_of(obj("WasmPlugin", f"url: 'file:///a.wasm', sha256: '{SHA256}', verificationKey: key"))
-    assert [finding.name for _, finding in analyze(world)] == ["SchemaWarning"]
+    world = world_of(obj("WasmPlugin", f"url: 'file:///a.wasm', sha256: '{SHA256}'"))
     async with StandaloneHost("mesh") as host:
         WasmFetcher(world, lambda _: None, host).review()
         await becomes(lambda: any("cannot be checked" in finding.message for _, finding in analyze(world)))
@@ -334,3 +333,11 @@ async def test_a_restart_uses_the_kept_module_until_its_source_fails_verificatio
     assert await kept() == 1
     ModuleCache(tmp_path, lambda: True).prune([])
     assert await kept() == 0
+
+
+async def test_a_plugin_that_asks_for_a_signature_is_refused_and_fails_closed():
+    world = world_of()
+    (reason,) = apply(world, configs_of([obj("WasmPlugin", "url: 'file:///a.wasm', verificationKey: key")]))
+    assert "spec.verificationKey: not supported" in reason
+    (served,) = snapshot_for(world, Workload(), ())[EXTENSION].resources.values()
+    assert document_of(served)["typed_config"]["rules"] == {}

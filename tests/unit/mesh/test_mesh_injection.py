@@ -193,3 +193,11 @@ def test_a_key_of_the_proxy_config_annotation_without_effect_is_named():
         f"{key} in annotation proxy.istio.io/config is not supported and has no effect"
         for key in ("tracing", "drainDuration")
     ]
+
+
+def test_a_pod_that_asks_for_a_protection_which_is_not_applied_is_refused():
+    annotations = {"proxy.istio.io/config": "proxyHeaders: {server: {disabled: true}}"}
+    with pytest.raises(InjectionError, match="proxyHeaders is not supported"):
+        inject(
+            world_of(), InjectionConfig(), obj("Pod", "containers: [{name: app}]", annotations=annotations), "default"
+        )

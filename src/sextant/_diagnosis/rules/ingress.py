@@ -6,6 +6,7 @@ from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import coded_as_reported, from_event, kubectl, listing, near_misses, shorten
+from sextant.api._ingress_annotations import SHARED_HOSTS
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
@@ -13,12 +14,15 @@ _ADDRESS_SECONDS = 120
 _CERTIFICATE_KEYS = ({"tls.crt", "tls.key"}, {"cert", "key"})  # Istio also reads the second pair
 _DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 _ERROR_DOMAIN = "sextant.dev/"
+_OTHER_HOST = f"Use another host, or have its owner's Ingress annotated with {SHARED_HOSTS}=true."
 _STEPS = {
-    "AccessClosed": "Correct the annotation or its Secret, or remove it to serve the Ingress without that protection.",
+    "AccessClosed": "Correct the annotation or its Secret, or remove it to serve the Ingress without it.",
     "BadTLSSecret": "Recreate the Secret with: kubectl create secret tls",
     "CanaryNotServed": "Make it the only canary of an Ingress with the same namespace, host and path.",
     "InvalidPath": "Write the path in RE2's syntax, which has no lookahead and no back references.",
-    "TLSHostTaken": "Use another host, or share this one through a TLS Secret in istio-system.",
+    "HostTaken": _OTHER_HOST,
+    "TLSHostTaken": _OTHER_HOST,
+    "TLSSecretNotShared": "Add that annotation to the Secret, or create a Secret in the Ingress's namespace.",
 }
 
 

@@ -64,7 +64,7 @@ def access_script(world: World, ingress: Config, host: str, annotations: Annotat
     context: JSONObject = {
         "satisfies_any": annotations.satisfies_any,
         "has_password": annotations.basic_auth is not None,
-        "drops_underscores": annotations.has_nginx_defaults,
+        "drops_underscores": annotations.drops_underscores,
     }
     if annotations.basic_auth:
         context["passwords"] = passwords_version(world, ingress.namespace, annotations.basic_auth)

@@ -12,7 +12,7 @@ from sextant.mesh.generate import tls
 from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, listener_filter, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding, ranked_routes
-from sextant.mesh.generate.ingress_routes import ingress_routes, localhost_routes, qualified_host, tls_routes
+from sextant.mesh.generate.ingress_routes import localhost_routes, owned_routes, qualified_host
 from sextant.mesh.generate.schema import (
     ConsistentHashing,
     Extension,
@@ -271,7 +271,7 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
             layout.add_http(layout.socket(443), tables[443], secure)
     for port, name in tables.items():
         context = RouteContext(world, proxy, port)
-        by_host = tls_routes(context, ingresses) if port == 443 else ingress_routes(context, ingresses)
+        by_host = owned_routes(context, ingresses)
         if layout.has_localhost_names:
             by_host |= localhost_routes(context, ingresses)
         for host, routes in by_host.items():

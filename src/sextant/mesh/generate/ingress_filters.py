@@ -17,6 +17,7 @@ from sextant.mesh.xds.resources import PREFIX
 
 SOURCE_RANGES: Final = "sextant.ingress.source_ranges"
 BASIC_AUTH: Final = "sextant.ingress.basic_auth"
+RATE_LIMIT: Final = "sextant.ingress.rate_limit"
 BODY_SIZE: Final = "sextant.ingress.body_size"
 AFFINITY: Final = "sextant.ingress.affinity"
 CONTROL_PLANE: Final = "xds-grpc"
@@ -32,7 +33,13 @@ _ACROSS_A_RESTART: Final = {
     },
 }
 """Makes a password check wait while the control plane restarts."""
+_LOCAL_RATE_LIMIT: Final = "filters.http.local_ratelimit.v3.LocalRateLimit"
+_ALWAYS: Final = {"runtime_key": RATE_LIMIT, "default_value": {"numerator": 100}}
+_UNLIMITED: Final = {"max_tokens": 10**9, "tokens_per_fill": 10**9, "fill_interval": "1s"}
+"""The bucket of the clients that are exempt. Envoy requires one."""
+_MAX_LIMITED_CLIENTS: Final = 10_000
 _CONFIGS: Final = {
+    RATE_LIMIT: typed_struct(_LOCAL_RATE_LIMIT, stat_prefix="ingress"),
     **ACCESS_FILTERS,
     SOURCE_RANGES: typed("filters.http.rbac.v3.RBAC"),
     BASIC_AUTH: typed(
@@ -89,6 +96,37 @@ def basic_auth(ingress: Config, secret_uid: str) -> JSONObject:
     context = {"namespace": ingress.namespace, "ingress": ingress.name, "secret_uid": secret_uid}
     settings = {"context_extensions": context}
     return {BASIC_AUTH: typed("filters.http.ext_authz.v3.ExtAuthzPerRoute", check_settings=settings)}
+
+
+def rate_limits(annotations: Annotations) -> JSONObject:
+    """Limit the requests of each client address, with a token bucket for each limit. As in nginx, others get 503."""
+    if not annotations.rate_limits:
+        return {}
+    client: list[JSONObject] = [{"remote_address": {}}]
+    entries = [{"key": "remote_address"}]  # without a value, each address has a bucket of its own
+    if exempt := [cidr(subnet) for subnet in annotations.unlimited_ranges]:
+        outside = {"descriptor_value": "limited", "address_matcher": {"ranges": exempt, "invert_match": True}}
+        client.append({"remote_address_match": outside})
+        entries.append({"key": "remote_address_match", "value": "limited"})
+    actions, descriptors = [], []
+    for requests, seconds, burst in annotations.rate_limits:
+        actions.append({"actions": [*client, {"generic_key": {"descriptor_value": f"{seconds}s"}}]})
+        bucket = {"max_tokens": burst + 1, "tokens_per_fill": requests, "fill_interval": f"{seconds}s"}
+        period = {"key": "generic_key", "value": f"{seconds}s"}
+        descriptors.append({"entries": [*entries, period], "token_bucket": bucket})
+    config = typed_struct(
+        _LOCAL_RATE_LIMIT,
+        stat_prefix="ingress",
+        status={"code": 503},
+        filter_enabled=_ALWAYS,
+        filter_enforced=_ALWAYS,
+        token_bucket=_UNLIMITED,
+        always_consume_default_token_bucket=False,
+        max_dynamic_descriptors=_MAX_LIMITED_CLIENTS,
+        rate_limits=actions,
+        descriptors=descriptors,
+    )
+    return {RATE_LIMIT: config}
 
 
 def body_size(max_bytes: int) -> JSONObject:

@@ -14,11 +14,13 @@ from sextant.foundation.regex import Regex
 from sextant.mesh.generate import ingress_filters
 from sextant.mesh.generate._canary_routes import with_canary
 from sextant.mesh.generate._ingress_access import CLIENT_ADDRESS, access_script, deny_unchecked, sufficient_addresses
+from sextant.mesh.generate._ingress_headers import with_headers
 from sextant.mesh.generate.envoy import glob, header_values, provenance, regex
 from sextant.mesh.generate.httproutes import UNKNOWN_SERVICE
 from sextant.mesh.generate.schema import HeaderMatcher, RegexMatchAndSubstitute, Route, RouteAction, RouteMatch
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH, RouteContext, route_action, takes_everything
 from sextant.mesh.model._forwarders import forwarders, forwarding_nodes
+from sextant.mesh.model._host_owners import host_owner
 from sextant.mesh.model._ingress_protection import has_protected_paths, path_problem, protects
 from sextant.mesh.model._path_matching import literal_match
 from sextant.mesh.model._path_spellings import narrowed
@@ -37,7 +39,7 @@ from sextant.mesh.model.ingress_paths import (
     paths_of,
     rewrite_target,
 )
-from sextant.mesh.model.ingress_tls import claims_by_host, has_certificate, hosts_without_secret, owners, reserved_for
+from sextant.mesh.model.ingress_tls import claims_by_host, has_certificate, hosts_without_secret, owners
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import cluster_name
 
@@ -135,15 +137,15 @@ def _default_paths(ingress: Config) -> list[IngressPath]:
     return [path._replace(host=host) for host in (is_nginx_class(ingress) and rule_hosts(ingress)) or ["*"]]
 
 
-def tls_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
-    """Return the routes of the TLS port by host. A host that is reserved for a namespace has only that one's routes."""
-    by_host = ingress_routes(context, ingresses)
+def owned_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
+    """Return the routes by host. A host with an owner has only those of that namespace and of the root namespace."""
+    world, by_host = context.world, ingress_routes(context, ingresses)
     by_namespace: dict[str, dict[str, list[Route]]] = {}
-    for host in {*by_host, *owners(context.world)}:
-        if namespace := reserved_for(context.world, host):
+    for host in {*by_host, *owners(world)}:
+        if namespace := host_owner(world, host):
             if namespace not in by_namespace:
-                own = (ingress for ingress in ingresses if ingress.namespace == namespace)
-                by_namespace[namespace] = ingress_routes(context, own)
+                own = [one for one in ingresses if one.namespace in (namespace, world.settings.root_namespace)]
+                by_namespace[namespace] = dict(by_host) if len(own) == len(ingresses) else ingress_routes(context, own)
             routes = next(filter(None, map(by_namespace[namespace].get, (host, *generalizations(host)))), None)
             # Envoy would try a wildcard's routes for a host that has none
             by_host[host] = routes or [{"match": EVERY_PATH, "direct_response": {"status": 404}}]
@@ -281,7 +283,9 @@ def _path_routes(context: RouteContext, ingress: Config, path: IngressPath, *, i
             routes[:0] = _https_redirects(context, base)
     if annotations.has_nginx_defaults and context.port == 443 and not is_alias and has_certificate(world, path.host):
         routes = [_with_response_headers(route, [_HSTS]) for route in routes]
-    return [*_cors_routes(annotations.cors, base, routes)] if annotations.cors else routes
+    if annotations.cors:
+        routes = list(_cors_routes(annotations.cors, base, routes))
+    return [with_headers(route, annotations, path.host) for route in routes]
 
 
 def _narrowed(route: Route, *headers: HeaderMatcher) -> Route:
@@ -360,7 +364,7 @@ def _forwarding(
     if is_nginx_class(ingress):
         route["request_headers_to_add"] = header_values(_CLIENT_HEADERS, append=False)
         route["request_headers_to_remove"] = list(_REMOVED_HEADERS)
-    filters = _access_filters(context, ingress, path)
+    filters = _access_filters(context, ingress, path) | ingress_filters.rate_limits(annotations)
     if ingress_filters.BASIC_AUTH in filters:
         route["request_headers_to_remove"] = [*(route.get("request_headers_to_remove") or ()), "authorization"]
     if annotations.session_cookie:
@@ -384,7 +388,7 @@ def _access_filters(context: RouteContext, ingress: Config, path: IngressPath) -
         filters = sufficient_addresses(world, ingress)
     elif filters and annotations.external_auth:
         filters = {CLIENT_ADDRESS: filters[ingress_filters.SOURCE_RANGES]}
-    if annotations.basic_auth or annotations.external_auth or annotations.has_nginx_defaults:
+    if annotations.basic_auth or annotations.external_auth or annotations.drops_underscores:
         filters |= access_script(world, ingress, path.host, annotations)
     if annotations.external_auth:
         filters[ingress_filters.SOURCE_RANGES] = deny_unchecked()

@@ -22,6 +22,7 @@ from sextant.mesh.inject.capture import PROXY_USER, InjectionError, flag, rulese
 from sextant.mesh.inject.dns import DNS_CAPTURE, dns_ruleset
 from sextant.mesh.inject.opt_in import NAMESPACE_LABEL, REVISION, is_wanted
 from sextant.mesh.inject.prometheus import merge_metrics
+from sextant.mesh.model._refused_settings import proxy_refusals
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.ingress import Topology
@@ -29,6 +30,7 @@ from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.peers import CANONICAL_NAME, CANONICAL_REVISION, Peer, workload_name
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
+from sextant.mesh.model.settings import SettingsError
 from sextant.mesh.model.workloads import PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
 
 DEFAULT_IMAGE: Final = f"sextant.local/proxy:{__version__}"
@@ -244,6 +246,8 @@ def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, st
     )
     try:
         own = msgspec.convert(yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}, dict[str, Any])
+        if refused := proxy_refusals(own):
+            raise SettingsError("; ".join(refused))
         for layer in (world.settings.default_config, *general, own, *specific):
             fields |= layer
             variables |= msgspec.convert(

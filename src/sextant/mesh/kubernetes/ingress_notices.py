@@ -8,8 +8,10 @@ from typing import Final, NamedTuple
 
 from cryptography import x509
 
+from sextant.api._ingress_annotations import SHARED_WITH
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.model._canaries import canary_problems
+from sextant.mesh.model._host_owners import host_owner, may_serve
 from sextant.mesh.model._ingress_protection import path_problem
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import key_pair
@@ -22,8 +24,8 @@ from sextant.mesh.model.ingress_tls import (
     Claim,
     claims_of,
     has_certificate,
+    is_shared,
     owners,
-    reserved_for,
     secret_problem,
     wildcard_of,
 )
@@ -72,7 +74,7 @@ def _route_notices(world: World, ingress: Config) -> Iterator[Notice]:
     annotations = annotations_of(world, ingress)
     for host in rule_hosts(ingress) or ["*"]:
         for reason in closures(world, ingress, host):
-            yield Notice("AccessClosed", f"requests get 503, as access cannot be checked: {reason}", 80)
+            yield Notice("AccessClosed", f"requests get 503: {reason}", 80)
     for path in paths_of(world, ingress):
         if problem := path_problem(world, path):
             yield Notice("InvalidPath", f"requests for {path.field} get 503: {problem}", 80)
@@ -91,7 +93,11 @@ def _tls_notices(world: World, ingress: Config) -> Iterator[Notice]:
             )
     for claim in claims_of(world, ingress):
         problem, owner = secret_problem(world, ingress.namespace, claim.secret_name), owners(world).get(claim.host)
-        if not claim.secret_namespace:
+        if not claim.secret_namespace and _is_withheld(world, claim):
+            secret = f"{world.settings.root_namespace}/{claim.secret_name}"
+            message = f"the TLS Secret {secret} lacks the annotation {SHARED_WITH}={ingress.namespace}"
+            yield Notice("TLSSecretNotShared", message, 443)
+        elif not claim.secret_namespace:
             yield Notice("BadTLSSecret", f"its TLS Secret {claim.secret_name} {problem}", 443)
         elif problem and world.get("Secret", ingress.namespace, claim.secret_name):
             message = f"its TLS Secret {claim.secret_name} {problem}; that of {claim.secret_namespace} is used"
@@ -99,15 +105,22 @@ def _tls_notices(world: World, ingress: Config) -> Iterator[Notice]:
         elif owner and _is_overruled(world, claim, owner):
             yield Notice("TLSSecretUnused", f"{claim.host} is served with the certificate of {owner.ingress.origin}")
     for host in dict.fromkeys([*rule_hosts(ingress), *(claim.host for claim in claims_of(world, ingress))]):
-        if (namespace := reserved_for(world, host)) not in ("", ingress.namespace):
+        if not may_serve(world, ingress.namespace, host):
             is_claimed = any(claim.host == host for claim in claims_of(world, ingress))
-            message = f"namespace {namespace} already serves https://{host}, so this Ingress has no effect there"
-            yield Notice("TLSHostTaken", message, 443 if is_claimed else 0)
+            message = f"namespace {host_owner(world, host)} already serves {host}, so this Ingress has no effect there"
+            yield Notice("TLSHostTaken", message, 443) if is_claimed else Notice("HostTaken", message, 80)
+
+
+def _is_withheld(world: World, claim: Claim) -> bool:
+    """Whether only the root namespace has a claim's Secret, and does not share it with the Ingress."""
+    name, ingress = claim.secret_name, claim.ingress
+    is_usable = not secret_problem(world, world.settings.root_namespace, name)
+    return is_usable and not is_shared(world, name, ingress) and not world.get("Secret", ingress.namespace, name)
 
 
 def _is_overruled(world: World, claim: Claim, owner: Claim) -> bool:
     """Whether a rule is served over TLS, but with another Secret than the one that its Ingress names."""
-    is_served = reserved_for(world, claim.host) in ("", claim.ingress.namespace)
+    is_served = may_serve(world, claim.ingress.namespace, claim.host)
     is_other = (owner.secret_namespace, owner.secret_name) != (claim.secret_namespace, claim.secret_name)
     return is_served and is_other and claim.host in rule_hosts(claim.ingress)
 
@@ -140,9 +153,10 @@ def _validity(world: World, namespace: str, name: str) -> tuple[float, frozenset
 
 def _url_notices(world: World, ingress: Config) -> Iterator[Notice]:
     """Yield the URLs of an Ingress's hosts: those with TLS on the gateway's local port, and all at its addresses."""
-    hosts = [host for host in dict.fromkeys(rule_hosts(ingress)) if not closures(world, ingress, host)]
+    own = (host for host in dict.fromkeys(rule_hosts(ingress)) if may_serve(world, ingress.namespace, host))
+    hosts = [host for host in own if not closures(world, ingress, host)]
     claimed = {claim.host for claim in claims_of(world, ingress) if claim.secret_namespace}
-    secure = [host for host in hosts if host in claimed and reserved_for(world, host) in ("", ingress.namespace)]
+    secure = [host for host in hosts if host in claimed]
     if secure and (port := localhost_ports(world).get(443)):
         urls = (f"https://{'localhost' if host == '*' else host}:{port}" for host in secure)
         yield Notice(SERVED, f"served at {', '.join(urls)} on 127.0.0.1")

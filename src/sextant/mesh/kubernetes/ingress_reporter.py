@@ -1,4 +1,4 @@
-"""Records the events of Ingresses and the owners of their TLS hosts, and withdraws the status of those given up."""
+"""Records the events of Ingresses and the owners of their hosts, and withdraws the status of those given up."""
 
 import math
 from typing import Final
@@ -9,7 +9,8 @@ from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.kubernetes.ingress_notices import SERVED, Notice, notices
-from sextant.mesh.model.config import TLS_HOSTS_KEY
+from sextant.mesh.model._host_owners import rule_owners_record
+from sextant.mesh.model.config import RULE_HOSTS_KEY, TLS_HOSTS_KEY
 from sextant.mesh.model.ingress import is_served, served_ingresses
 from sextant.mesh.model.ingress_tls import OWNERS_NAME, owners_record
 from sextant.mesh.model.push_context import World
@@ -51,9 +52,10 @@ class IngressReporter:
         self._addresses = {uid: addresses for uid, addresses in self._addresses.items() if uid in existing}
 
     async def _record_owners(self) -> None:
-        namespace, data = self._world.settings.root_namespace, {TLS_HOSTS_KEY: owners_record(self._world)}
+        namespace = self._world.settings.root_namespace
+        data = {TLS_HOSTS_KEY: owners_record(self._world), RULE_HOSTS_KEY: rule_owners_record(self._world)}
         known = self._world.peek("ConfigMap", namespace, OWNERS_NAME)
-        if (known.spec.get(TLS_HOSTS_KEY, "") if known else "") != data[TLS_HOSTS_KEY]:
+        if any((known.spec.get(key, "") if known else "") != text for key, text in data.items()):
             wanted = {"metadata": {"name": OWNERS_NAME, "namespace": namespace}, "data": data}
             stored = await ensure(self._client, CONFIGMAPS, wanted)
             if (merged := (stored.get("data") or {}) | data) != stored.get("data"):

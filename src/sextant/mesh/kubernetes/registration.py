@@ -8,6 +8,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.inject.opt_in import INJECT, NAMESPACE_LABEL, REVISION
 from sextant.mesh.kubernetes.objects import FIELD_MANAGER, manifest
+from sextant.mesh.model.config import SETTINGS_NAME
 from sextant.mesh.model.kinds import ISTIO_KINDS
 
 _MUTATING, _VALIDATING = (
@@ -24,7 +25,12 @@ async def register(client: RestClient, namespace: str, url: str, roots: str) -> 
     bundle = base64.b64encode(roots.encode()).decode()
     for resource, name, path, hooks in (
         (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),
-        (_VALIDATING, f"istio-validator-{namespace}", "validate", [_validator(), _ingress_validator()]),
+        (
+            _VALIDATING,
+            f"istio-validator-{namespace}",
+            "validate",
+            [_validator(), _ingress_validator(), _settings_validator(namespace)],
+        ),
     ):
         if url:
             common = {
@@ -84,5 +90,17 @@ def _ingress_validator() -> JSONObject:
         "name": "ingress.validation.sextant.dev",
         "rules": [rule | {"operations": ["CREATE", "UPDATE"]}],
         "matchConditions": [{"name": "is-restricted", "expression": is_restricted}],
+        "failurePolicy": "Ignore",
+    }
+
+
+def _settings_validator(namespace: str) -> JSONObject:
+    """Return the webhook for the ConfigMap with the MeshConfig. What passes while the mesh is down stops its start."""
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
+    return {
+        "name": "settings.validation.sextant.dev",
+        "rules": [rule | {"operations": ["CREATE", "UPDATE"]}],
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+        "matchConditions": [{"name": "is-mesh-config", "expression": f"request.name == '{SETTINGS_NAME}'"}],
         "failurePolicy": "Ignore",
     }

@@ -16,6 +16,7 @@ from sextant.mesh.model.ingress_annotations import annotations_of
 from sextant.mesh.model.ingress_paths import paths_of, pattern_problem
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.push_context import World
+from sextant.mesh.model.settings import require_supported
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.checks import problems
 from sextant.mesh.validation.unsupported import warnings
@@ -81,6 +82,10 @@ def _validation(world: World, asked: JSONMapping) -> JSONObject:
     if new.get("kind") == "Ingress":
         added = _invalid_protected_paths(world, new) - (_invalid_protected_paths(world, old) if old else set())
         return _denial("; ".join(sorted(added)[:20])) if added else {"allowed": True}
+    if new.get("kind") == "ConfigMap":
+        if not old or old.get("data") != new.get("data"):
+            require_supported((new.get("data") or {}).get("mesh", ""))
+        return {"allowed": True}
     configs = [] if old and old.get("spec") == new.get("spec") else list(configs_of([new]))
     if found := [reason for config in configs for reason in problems(config)]:
         return _denial(f"configuration is invalid: {'; '.join(found[:20])}")

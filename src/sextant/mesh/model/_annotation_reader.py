@@ -1,8 +1,10 @@
-"""Reads an Ingress's annotations. One that restricts access and is invalid or unknown closes the Ingress."""
+"""Reads an Ingress's annotations. One that is invalid or unsupported closes the Ingress, unless it is only a hint."""
 
 import re
 from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
+
+from sextant.mesh.model._snippets import parse_snippet
 
 T = TypeVar("T")
 NGINX_PREFIX: Final = "nginx.ingress.kubernetes.io/"
@@ -17,12 +19,21 @@ _GUARD: Final = re.compile(
     r"|router\.(middlewares|tls\.options)|plugins|plugin-config-name|auth-uri|oauth"
 )
 """Matches the names that restrict access, such as ``auth-url``, or that may, such as Traefik's middlewares."""
-_HOST_WIDE: Final = re.compile(r"auth-tls-.*|server-snippets?|router\.tls\.options")
-_HARMLESS_DIRECTIVE: Final = re.compile(
-    r"add_header|more_set_headers|more_clear_headers|proxy_hide_header|proxy_set_header|proxy_http_version|expires|etag"
-    r"|charset|gzip\w*|\w+_timeout|\w*buffer\w*|client_max_body_size|chunked_transfer_encoding|proxy_cache_bypass"
+_DEFENCE: Final = re.compile(
+    r"limit-(connections|rate|rp[sm]|req-rate)|(global-)?rate-limit(-requests)?|enable-modsecurity|waf"
+    r"|enable-owasp-core-rules|app-protect-enable|ssl-passthrough|ssl-ciphers|proxy-ssl-(verify|secret|ciphers|protocols)"
 )
-_QUOTED_OR_COMMENT: Final = re.compile(r"""(?<![^\s;{}])(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|#[^\n]*)""", re.DOTALL)
+"""Matches the names of other protections, which a value of ``_OFF`` does not ask for."""
+_CHANGES_RESULTS: Final = re.compile(
+    r"server-alias|from-to-www-redirect|default-backend|custom-(http-errors|headers)|use-port-in-redirects"
+    r"|proxy-(cookie-(domain|path)|redirect-(from|to)|ssl-(name|server-name))|upstream-hash-by|mirror-(target|uri)"
+    r"|fastcgi-.*"
+)
+"""Matches the other unsupported annotations of ingress-nginx that change what is served."""
+_OFF: Final = ("", "false", "off", "0")
+_HINT: Final = re.compile(r"canary.*|affinity-mode|proxy-\w+-timeout|auth-realm|cors-max-age")
+"""Matches the supported annotations whose invalid values are ignored."""
+_HOST_WIDE: Final = re.compile(r"auth-tls-.*|server-snippets?|router\.tls\.options|ssl-passthrough|ssl-ciphers")
 URL_TEXT: Final = r"[\w.~:/@%+,;=&!*()\[\]-]"
 TOKEN: Final = r"[\w!#$&'*+.^`|~-]+"  # noqa: S105 - HTTP's grammar
 _MAX_CHARACTERS: Final = 2048
@@ -48,7 +59,7 @@ class AnnotationReader:
         try:
             return parse(text)
         except ValueError as error:
-            problems = self.unenforced if _GUARD.fullmatch(name) else self.ignored
+            problems = self.ignored if _HINT.fullmatch(name) else self.unenforced
             problems.append(f"{key}: {text[:80]!r} is not {error}")
             return default
 
@@ -79,18 +90,26 @@ class AnnotationReader:
         for key in sorted(self._unread):
             name = key.partition("/")[2]
             has_twin = not key.startswith(NGINX_PREFIX) and self.has(name) and "snippet" not in name
-            if not has_twin and self._restricts_access(name, str(self._annotations[key]).strip()):
+            if not has_twin and self._must_apply(key, str(self._annotations[key]).strip()):
                 self.unenforced.append(f"{key} is not supported")
                 self.closes_hosts |= bool(_HOST_WIDE.fullmatch(name))
             else:
                 self.ignored.append(f"{key} is not supported")
 
-    def _restricts_access(self, name: str, text: str) -> bool:
+    def _must_apply(self, key: str, text: str) -> bool:
+        """Whether an unsupported annotation protects something, or is ingress-nginx's and changes a result."""
+        name = key.partition("/")[2]
+        if name.startswith("modsecurity-") and self._annotations.get(f"{NGINX_PREFIX}enable-modsecurity") == "false":
+            return False
         if name.endswith(("-snippet", "-snippets")):
-            statements = re.split(r"[;{}]", _QUOTED_OR_COMMENT.sub(lambda match: "?" * (match[0][0] != "#"), text))
-            return not all(_HARMLESS_DIRECTIVE.fullmatch(words[0]) for words in map(str.split, statements) if words)
+            try:
+                return parse_snippet(text).has_effect
+            except ValueError:
+                return True
         if name in ("auth-method", "auth-response-headers", "auth-proxy-set-headers") and not self.has("auth-url"):
             return False
         if name.startswith("auth-tls-") and self._annotations.get(f"{NGINX_PREFIX}auth-tls-verify-client") == "off":
             return False
-        return bool(text and _GUARD.fullmatch(name)) or (name, text) == ("proxy-ssl-verify", "on")
+        if _DEFENCE.fullmatch(name) or (key.startswith(NGINX_PREFIX) and _CHANGES_RESULTS.fullmatch(name)):
+            return text.lower() not in _OFF
+        return bool(text and _GUARD.fullmatch(name))

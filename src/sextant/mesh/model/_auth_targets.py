@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from sextant.foundation.regex import Regex
 from sextant.mesh.model._auth_annotations import ExternalAuth
+from sextant.mesh.model._host_owners import may_serve
 from sextant.mesh.model._path_matching import rule_for
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress_annotations import annotations_of
 from sextant.mesh.model.ingress_paths import IngressPath, path_pattern, rewrite_target
-from sextant.mesh.model.ingress_tls import reserved_for
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import canonical_host, services_named
 
@@ -71,7 +71,7 @@ def _distrust(world: World, namespace: str, ingress: Config, host: str) -> str:
 
     Since DNS is not asked, a tenant's rule for an outside host would get the clients' cookies and could admit anybody.
     """
-    if reserved_for(world, host) not in ("", ingress.namespace):
+    if not may_serve(world, ingress.namespace, host):
         return f"whose namespace does not own {host}"
     if ingress.namespace in (namespace, world.settings.root_namespace):
         return ""

@@ -15,7 +15,10 @@ _METADATA_PREFIX: Final = "ISTIO_META_"
 _LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _CREDENTIAL_KEYS: Final = frozenset({"tls.crt", "tls.key", "ca.crt", "ca.crl", "cert", "key", "cacert", "crl", "auth"})
 _MAX_HASH_CHARACTERS: Final = 256
+SETTINGS_NAME: Final = "istio"
+"""The ConfigMap of the root namespace that holds the MeshConfig."""
 TLS_HOSTS_KEY: Final = "tls-hosts.v1"
+RULE_HOSTS_KEY: Final = "rule-hosts.v1"
 """The key of the ConfigMap that records which namespace owns each TLS host of the Ingresses."""
 _CONFIG_MAP_KEYS: Final = frozenset(
     {
@@ -27,6 +30,7 @@ _CONFIG_MAP_KEYS: Final = frozenset(
         "rejections.v1",
         DISABLED_KEY,
         TLS_HOSTS_KEY,
+        RULE_HOSTS_KEY,
     }
 )
 

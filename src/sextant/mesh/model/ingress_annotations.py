@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, TypeVar
 from sextant.mesh.model._annotation_reader import NGINX_PREFIX, TOKEN, URL_TEXT, AnnotationReader
 from sextant.mesh.model._auth_annotations import ExternalAuth, read_external_auth
 from sextant.mesh.model._canary_annotations import CanaryRules, read_canary_rules
+from sextant.mesh.model._snippets import Header, Snippet, parse_snippet
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import is_nginx_class
@@ -24,6 +25,7 @@ _CORS_METHODS: Final = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
 _CORS_HEADERS: Final = (
     "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
 )
+_BURST_MULTIPLIER: Final = 5
 _NO_CANARY: Final = CanaryRules()
 
 
@@ -45,6 +47,14 @@ class BasicAuth(NamedTuple):
     secret: str
     is_map: bool
     realm: str
+
+
+class RateLimit(NamedTuple):
+    """A client may send so many ``requests`` in so many ``seconds``, and ``burst`` more at once."""
+
+    requests: int
+    seconds: int
+    burst: int
 
 
 class SessionCookie(NamedTuple):
@@ -78,7 +88,7 @@ class Annotations:
     ignored: tuple[str, ...] = ()
     """Why each annotation without effect has none."""
     unenforced: tuple[str, ...] = ()
-    """Why each annotation that restricts access cannot be enforced. With any, the Ingress serves no request."""
+    """Why each annotation that is more than a hint cannot be applied. With any, the Ingress serves no request."""
     closes_hosts: bool = False
     """Whether one of those protects the whole host in ingress-nginx, and not only this Ingress's paths."""
     external_auth: ExternalAuth | None = None
@@ -86,6 +96,16 @@ class Annotations:
     """Whether one of an allowed address, a password and the consent of ``external_auth`` suffices."""
     canary: CanaryRules = _NO_CANARY
     has_nginx_defaults: bool = False
+    request_headers: tuple[Header, ...] = ()
+    response_headers: tuple[Header, ...] = ()
+    backend_host: str = ""
+    rate_limits: tuple[RateLimit, ...] = ()
+    unlimited_ranges: tuple[str, ...] = ()
+
+    @property
+    def drops_underscores(self) -> bool:
+        """Whether request headers with underscores are removed. CGI would take X_User for an X-User that is set."""
+        return self.has_nginx_defaults or bool(self.request_headers)
 
     @property
     def is_restricted(self) -> bool:
@@ -104,7 +124,10 @@ def annotations_of(_world: World, ingress: Config) -> Annotations:
     allowed, whitelisted = (reader.read(f"{name}-source-range", _ranges, unset) for name in ("allowlist", "whitelist"))
     has_defaults = is_nginx_class(ingress) and _world.settings.enable_ingress_nginx_defaults
     is_canary = bool(reader.flag("canary"))
-    default_size = "1m" if has_defaults else "0"
+    size = reader.text("proxy-body-size", r"(?i:\d{1,10}[bkmg]?)", "a size such as 8m", "1m" if has_defaults else "0")
+    snippet = _snippet(reader)
+    backend_host = reader.text("upstream-vhost", r"[A-Za-z0-9.-]{1,253}(:\d{1,5})?", "a host without variables")
+    prefix = reader.text("x-forwarded-prefix", r"[\w.~/%-]+", "a path without variables")
     parsed = Annotations(
         use_regex=bool(reader.flag("use-regex")),
         rewrite_target=reader.text("rewrite-target", target, "a path or URL with $1 to $9, and without a query"),
@@ -116,9 +139,7 @@ def annotations_of(_world: World, ingress: Config) -> Annotations:
         basic_auth=_basic_auth(reader, ingress),
         allowed_ranges=allowed or whitelisted,
         denied_ranges=reader.read("denylist-source-range", _ranges, unset),
-        max_body_bytes=_bytes(
-            reader.text("proxy-body-size", r"(?i:\d{1,10}[bkmg]?)", "a size such as 8m", default_size)
-        ),
+        max_body_bytes=_bytes(snippet.max_body_size or size),
         connect_seconds=reader.seconds("proxy-connect-timeout", 5 if has_defaults else 0),
         read_seconds=reader.seconds("proxy-read-timeout", 60 if has_defaults else 0),
         send_seconds=reader.seconds("proxy-send-timeout"),
@@ -129,11 +150,32 @@ def annotations_of(_world: World, ingress: Config) -> Annotations:
         external_auth=read_external_auth(reader),
         satisfies_any=reader.text("satisfy", "any|all", "any or all") == "any",
         has_nginx_defaults=has_defaults,
+        request_headers=(*([Header("x-forwarded-prefix", prefix)] if prefix else ()), *snippet.request_headers),
+        response_headers=tuple(snippet.response_headers),
+        backend_host=snippet.backend_host or backend_host,
+        rate_limits=_rate_limits(reader),
+        unlimited_ranges=reader.read("limit-allowlist", _ranges, reader.read("limit-whitelist", _ranges, unset)),
     )
     reader.report_unread()
     return replace(
         parsed, ignored=tuple(reader.ignored), unenforced=tuple(reader.unenforced), closes_hosts=reader.closes_hosts
     )
+
+
+def _snippet(reader: AnnotationReader) -> Snippet:
+    snippet = reader.read("configuration-snippet", parse_snippet, Snippet())
+    if snippet.hints:
+        reader.ignored.append(f"{PREFIX}configuration-snippet: {', '.join(dict.fromkeys(snippet.hints))[:200]}")
+    return snippet
+
+
+def _rate_limits(reader: AnnotationReader) -> tuple[RateLimit, ...]:
+    multiplier = int(reader.text("limit-burst-multiplier", r"\d{1,3}", "a number below 1000", "0")) or _BURST_MULTIPLIER
+    periods = {"limit-rps": 1, "limit-rpm": 60}
+    counts = {
+        seconds: int(reader.text(name, r"\d{1,6}", "a number of requests", "0")) for name, seconds in periods.items()
+    }
+    return tuple(RateLimit(count, seconds, count * multiplier) for seconds, count in counts.items() if count)
 
 
 def _bytes(size: str) -> int:

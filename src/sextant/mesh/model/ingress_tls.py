@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, SHARED_SECRET_FIRST
-from sextant.mesh.model.config import TLS_HOSTS_KEY, Config
+from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, SHARED_HOSTS, SHARED_SECRET_FIRST, SHARED_WITH
+from sextant.mesh.model.config import RULE_HOSTS_KEY, TLS_HOSTS_KEY, Config
 from sextant.mesh.model.credentials import key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import split_scoped
@@ -30,7 +30,7 @@ class Claim(NamedTuple):
     ingress: Config
     secret_name: str
     secret_namespace: str
-    """The Ingress's own namespace, else the root namespace; "" if neither has a usable Secret of that name."""
+    """The Ingress's own namespace, else the root namespace; "" if neither has a Secret of that name that it can use."""
     is_listed: bool
     """Whether the ``tls`` entry names the host itself, and does not only cover a rule's host."""
 
@@ -54,13 +54,21 @@ def secret_problem(world: World, namespace: str, name: str) -> str:
     return "" if is_supported else "has a key other than RSA of at least 2048 bits, or ECDSA on P-256, P-384 or P-521"
 
 
+def is_shared(world: World, name: str, ingress: Config) -> bool:
+    """Whether the root namespace lets an Ingress of another namespace use its Secret ``name``."""
+    secret = world.get("Secret", world.settings.root_namespace, name)
+    listed = secret.annotations.get(SHARED_WITH, "").split(",") if secret else ()
+    return any(namespace.strip() in ("*", ingress.namespace) for namespace in listed)
+
+
 def claims_of(world: World, ingress: Config) -> Iterator[Claim]:
     namespaces = [ingress.namespace, world.settings.root_namespace]
     if ingress.annotations.get(SHARED_SECRET_FIRST) == "true":
         namespaces.reverse()
     for entry in ingress.spec.get("tls") or ():
         if name := entry.get("secretName"):
-            holder = next((namespace for namespace in namespaces if not secret_problem(world, namespace, name)), "")
+            allowed = (one for one in namespaces if one == ingress.namespace or is_shared(world, name, ingress))
+            holder = next((namespace for namespace in allowed if not secret_problem(world, namespace, name)), "")
             listed = entry.get("hosts") or ["*"]
             yield from (Claim(host, ingress, name, holder, host in listed) for host in _entry_hosts(ingress, listed))
 
@@ -94,24 +102,49 @@ def claims_by_host(world: World) -> Mapping[str, Sequence[Claim]]:
 
 
 @derived
-def _recorded(world: World) -> Mapping[str, str]:
-    """Return the namespace that the record has for each host."""
+def _recorded(world: World, key: str) -> Mapping[str, str]:
+    """Return the namespace that one of the record's keys has for each host."""
     record = world.get("ConfigMap", world.settings.root_namespace, OWNERS_NAME)
-    lines = map(str.split, record.spec.get(TLS_HOSTS_KEY, "").splitlines() if record else ())
+    lines = map(str.split, record.spec.get(key, "").splitlines() if record else ())
     return {words[0]: words[1] for words in lines if len(words) == 2}
+
+
+@derived
+def _hosts_of(world: World, namespace: str) -> frozenset[str]:
+    return frozenset(host for ingress in served_ingresses(world, namespace) for host in rule_hosts(ingress))
+
+
+@derived
+def shared_hosts(world: World, namespace: str) -> frozenset[str]:
+    """Return the hosts that a namespace opens to the rules of others, provided that it owns them."""
+    sharing = (one for one in served_ingresses(world, namespace) if one.annotations.get(SHARED_HOSTS) == "true")
+    return frozenset(host for ingress in sharing for host in rule_hosts(ingress))
+
+
+def recorded_rule_owner(world: World, host: str) -> str:
+    """Return the namespace that first had a rule for a host, if it is on record and still has one; else ""."""
+    namespace = _recorded(world, RULE_HOSTS_KEY).get(host, "")
+    return namespace if namespace and host in _hosts_of(world, namespace) else ""
+
+
+def _may_claim(world: World, claim: Claim) -> bool:
+    """Whether a certificate is not for a host that another namespace has to itself, if only over plain HTTP."""
+    owner = recorded_rule_owner(world, claim.host)
+    is_allowed = not owner or claim.ingress.namespace in (owner, world.settings.root_namespace)
+    return is_allowed or claim.host in shared_hosts(world, owner)
 
 
 @derived
 def owners(world: World) -> Mapping[str, Claim]:
     """Return the winning claim for each TLS host. An owner whose Secret is gone for a while keeps its host."""
-    recorded = _recorded(world)
+    recorded = _recorded(world, TLS_HOSTS_KEY)
     winners: dict[str, Claim] = {}
     by_host = claims_by_host(world)
     for host in sorted(by_host, key=lambda host: not host.startswith("*")):
         claims = [claim for claim in by_host[host] if claim.ingress.namespace == recorded.get(host)]
         if not claims:
             wildcard = _reservation(world, winners.get(wildcard_of(host)))
-            usable = (claim for claim in by_host[host] if claim.secret_namespace)
+            usable = (claim for claim in by_host[host] if claim.secret_namespace and _may_claim(world, claim))
             claims = [claim for claim in usable if wildcard in ("", claim.ingress.namespace)]
         if claims:
             winners[host] = min(claims, key=lambda claim: not claim.secret_namespace)
@@ -168,12 +201,12 @@ def is_open_to_gateway(world: World, namespace: str, host: str) -> bool:
     """
     if not _is_foreign(world, namespace, host):
         return True
-    recorded = _recorded(world)
+    recorded = _recorded(world, TLS_HOSTS_KEY)
     return (recorded.get(host) or recorded.get(wildcard_of(host))) != reserved_for(world, host)
 
 
 def reserved_for(world: World, host: str) -> str:
-    """Return the only namespace whose rules apply to a host over TLS, or "" if those of all namespaces are merged."""
+    """Return the namespace whose certificate reserves a host, or "" if none does."""
     winners = owners(world)
     return _reservation(world, winners.get(host) or winners.get(wildcard_of(host)))
 

@@ -11,6 +11,7 @@ from sextant.apimachinery.cel.values import parse_duration
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS, json_name, mesh_refusals
 from sextant.mesh.model.config import walk
 
 CIPHER_SUITE: Final = re.compile(
@@ -46,7 +47,7 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=65535)]
 
 
 class SettingsError(SextantError):
-    """The text is not a MeshConfig."""
+    """The text is not a MeshConfig that can be applied."""
 
 
 class TLSSettings(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
@@ -126,10 +127,20 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
     """Merge a MeshConfig over ``base``. Return the result and the names of the fields that have no effect.
 
     Raises:
-        SettingsError: it is not YAML, or a field has the wrong type.
+        SettingsError: it is not YAML, or a field has the wrong type or is refused.
 
     """
+    require_supported(text)
     return _merged(_fields(text), base)
+
+
+def require_supported(text: str | bytes) -> None:
+    """Raise SettingsError if a MeshConfig has a field that is refused, whatever else is wrong with it."""
+    fields: JSONObject = {}
+    with suppress(SettingsError):  # a text that cannot be read has no such field
+        fields = _fields(text)
+    if refused := mesh_refusals(fields):
+        raise SettingsError(f"invalid mesh configuration: {'; '.join(refused)}")
 
 
 def with_valid_fields(text: str, settings: MeshSettings) -> MeshSettings:
@@ -157,8 +168,7 @@ def _fields(text: str | bytes) -> JSONObject:
         given = msgspec.convert(yamlio.load(text) or {}, dict[str, Any])
     except (yamlio.YAMLError, msgspec.ValidationError) as error:
         raise SettingsError(f"invalid mesh configuration: {error}") from error
-    # protobuf's own names, such as outbound_traffic_policy, are as valid as those of its JSON form
-    return {re.sub(r"_(.)", lambda match: match[1].upper(), name): value for name, value in given.items()}
+    return {json_name(name): value for name, value in given.items()}
 
 
 def _merged(given: JSONObject, base: MeshSettings) -> tuple[MeshSettings, list[str]]:
@@ -177,7 +187,7 @@ def _merged(given: JSONObject, base: MeshSettings) -> tuple[MeshSettings, list[s
         log_labels(settings.access_log_format)
     defaults = base.default_config | settings.default_config
     return msgspec.structs.replace(settings, default_config=defaults), sorted(
-        [*given.keys() - known.keys(), *_idle(given)]
+        [*given.keys() - known.keys() - REFUSED_MESH_FIELDS.keys(), *_idle(given)]
     )
 
 
@@ -206,7 +216,7 @@ def _idle(given: JSONMapping) -> Iterator[str]:
         suites = (given.get(key) or {}).get("cipherSuites", ())
         yield from (f"{key}.cipherSuites[{suite}]" for suite in suites if not CIPHER_SUITE.fullmatch(suite))
     defaults = given.get("defaultConfig") or {}
-    yield from (f"defaultConfig.{key}" for key in defaults if key not in _OF_DEFAULT_CONFIG)
+    yield from (f"defaultConfig.{key}" for key in defaults if key not in (*_OF_DEFAULT_CONFIG, *REFUSED_PROXY_FIELDS))
     yield from (f"defaultConfig.tracing.{key}" for key in defaults.get("tracing") or () if key != "sampling")
     for key, names in (given.get("defaultProviders") or {}).items():
         if key not in ("accessLogging", "tracing") and (key, names) != ("metrics", ["prometheus"]):

@@ -16,14 +16,13 @@ from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import first_of
 from sextant.mesh.model._without_effect import explained
-from sextant.mesh.model.config import Config, config_of
+from sextant.mesh.model.config import SETTINGS_NAME, Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, KINDS
 from sextant.mesh.model.push_context import Key, World
-from sextant.mesh.model.settings import SettingsError, read_settings, with_valid_fields
+from sextant.mesh.model.settings import SettingsError, read_settings, require_supported, with_valid_fields
 from sextant.mesh.sources.files import withdraw
 from sextant.mesh.validation.checks import admit
 
-SETTINGS_NAME: Final = "istio"
 _WITH_STATUS: Final = frozenset({*CUSTOM_KINDS, "Ingress"})
 
 logger = logging.getLogger("sextant.mesh")
@@ -43,14 +42,25 @@ class _Watch(NamedTuple):
     ended: asyncio.Event
 
 
+def _settings_text(world: World) -> str:
+    found = world.peek("ConfigMap", world.base_settings.root_namespace, SETTINGS_NAME)
+    return str(found.spec.get("mesh", "")) if found else ""
+
+
+def _require_supported_settings(world: World) -> None:
+    try:
+        require_supported(_settings_text(world))
+    except SettingsError as error:
+        raise SettingsError(f"ConfigMap {world.base_settings.root_namespace}/{SETTINGS_NAME}: {error}") from error
+
+
 def follow_settings(world: World) -> None:
     """Load MeshConfig from the ``istio`` ConfigMap in the root namespace.
 
     Of an invalid one the valid fields apply, so that a restart does not lift their restrictions. All other settings
     stay as they are.
     """
-    found = world.peek("ConfigMap", world.base_settings.root_namespace, SETTINGS_NAME)
-    text = found.spec.get("mesh", "") if found else ""
+    text = _settings_text(world)
     try:
         settings, idle = read_settings(text, world.base_settings)
     except SettingsError as error:
@@ -86,7 +96,12 @@ class ClusterSource:
         """Watch exactly these kinds from now on, and wait for the initial sync.
 
         A kind that changes its version keeps its objects meanwhile.
+
+        Raises:
+            SettingsError: at the first call, the cluster's MeshConfig has a field that is refused.
+
         """
+        is_first = not self._watches
         ended = {kind: watch for kind, watch in self._watches.items() if watch.informer.resource != kinds.get(kind)}
         for kind, watch in ended.items():
             watch.ended.set()
@@ -94,6 +109,8 @@ class ClusterSource:
         registrations = [self._start(host, kind, kinds[kind]) for kind in kinds if kind not in self._watches]
         for registration in registrations:
             await registration.wait_synced()
+        if is_first:
+            _require_supported_settings(self._world)
         for kind, watch in ended.items():
             successor = self._watches.get(kind)
             for obj in watch.informer.store.list():

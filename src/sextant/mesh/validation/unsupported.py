@@ -1,7 +1,7 @@
 """The fields of the served kinds that the generator does not honour.
 
-A field that would narrow what an object matches is refused, since the object would otherwise reach further than its
-author meant. The others only tune a proxy or loosen a check; they are accepted with a warning.
+A field that would narrow what an object matches or trusts is refused, since the object would otherwise reach further
+than its author meant. The others only tune a proxy or loosen a check; they are accepted with a warning.
 """
 
 import re
@@ -17,6 +17,7 @@ from sextant.mesh.validation.schemas import fields_of
 REFUSED: Final = {
     "EnvoyFilter": ("transportSocket", "waypoint"),
     "VirtualService": ("exponentialDelay", "http2Error", "sourceSubnet"),
+    "WasmPlugin": ("verificationKey",),
 }
 """Field names by kind."""
 WITHOUT_EFFECT: Final = {
@@ -35,7 +36,6 @@ WITHOUT_EFFECT: Final = {
         "h2UpgradePolicy",
     ),
     "Telemetry": ("reportingInterval", "disableContextPropagation", "enableIstioTags", "useRequestIdForTraceSampling"),
-    "WasmPlugin": ("verificationKey",),
     "WorkloadEntry": ("network",),
 }
 """Field names by kind. ``PARENT.NAME`` stands for the field in that parent only."""
