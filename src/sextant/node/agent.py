@@ -16,6 +16,7 @@ from sextant.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.client.retries import retrying
 from sextant.client.reviews import ReviewClient
+from sextant.foundation import _presence
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
@@ -81,6 +82,8 @@ __all__ = ["NodeAgent", "NodeConfig"]
 
 RECONNECT_SECONDS = 1.0
 _RUNTIME_WITH_KEPT_LAYERS = "sextant"
+
+_SELINUX = Path("/sys/fs/selinux/enforce")
 
 logger = logging.getLogger("sextant.node")
 
@@ -361,6 +364,7 @@ class NodeAgent:
             devices=self._devices,
             users=UserNamespaces(config.data_dir / "pods"),
             seccomp_root=config.data_dir / "seccomp",
+            has_selinux=_presence.exists(_SELINUX),
             runtime_name=runtime_name,
             kubelet=config.kubelet,
             machine_logins=lambda: read_logins(config.data_dir / "config.json"),

@@ -1,6 +1,6 @@
 """Loading containerd's ``config.toml`` as a ``RuntimeConfig``.
 
-Promises: an unsupported setting is logged, or rejected if it affects pod isolation or image sources.
+Promises: an unsupported setting is logged if it is a hint, and otherwise rejected.
 """
 
 import glob
@@ -11,25 +11,26 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime._config import version1
-from sextant.runtime._without_effect import explained
+from sextant.runtime._without_effect import REFUSED, explained, is_refused
 from sextant.runtime.config import HandlerConfig, RuntimeConfig
 
 T = TypeVar("T")
 
 CRI_SECTIONS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.images")
 _RUNC_TYPES = ("", "io.containerd.runc.v2", "io.containerd.runc.v1")
-_REFUSED = {
-    "enable_selinux",
-    "base_runtime_spec",
-    "unset_seccomp_profile",
-    "mirrors",
-    "configs",
-    "enable_tls_streaming",
-    "privileged_without_host_devices",
-}
+_REFUSED = REFUSED
+_PLUGINS_WITH_REFUSED_KEYS = (
+    "io.containerd.metadata.v1.bolt",
+    "io.containerd.nri.v1.nri",
+    "io.containerd.service.v1.tasks-service",
+    "io.containerd.snapshotter.v1.native",
+    "io.containerd.snapshotter.v1.overlayfs",
+    "io.containerd.transfer.v1.local",
+)
 SYSCTL_SWITCHES = {
     "enable_unprivileged_ports": "net.ipv4.ip_unprivileged_port_start",
     "enable_unprivileged_icmp": "net.ipv4.ping_group_range",
@@ -50,10 +51,24 @@ def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject
         raise ConfigError(f"failed to load TOML from {path}: {error}") from error
     seen |= {path.resolve()}
     for pattern in _texts(document, "imports"):
-        for name in sorted(glob.glob(str(path.parent / pattern))):  # noqa: PTH207 - patterns may be absolute
-            if Path(name).resolve() not in seen:
-                document = _with_import(document, read_document(Path(name), seen))
+        for file in _imported_files(path.parent / pattern):
+            if file.resolve() not in seen:
+                document = _with_import(document, read_document(file, seen))
     return document
+
+
+def _imported_files(pattern: Path) -> list[Path]:
+    """Return the files that an import names. As in containerd, only a pattern with ``*`` may match nothing."""
+    if "*" not in str(pattern):
+        return [pattern]
+    folder = next(parent for parent in pattern.parents if "*" not in str(parent))
+    try:
+        _presence.entries(folder)  # glob would take a folder that it cannot list for an empty one
+    except OSError as error:
+        raise ConfigError(f"failed to load TOML from {pattern}: {error}") from error
+    if cause := _presence.why_dangling(folder):
+        raise ConfigError(f"failed to load TOML from {folder}: {cause}")
+    return sorted(map(Path, glob.glob(str(pattern))))  # noqa: PTH207 - patterns may be absolute
 
 
 def _with_import(document: JSONObject, imported: JSONObject) -> JSONObject:
@@ -119,9 +134,11 @@ def _configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
         disabled_plugins=disabled,
         required_plugins=_texts(document, "required_plugins"),
     )
-    left = list(set_keys({**document, "grpc": grpc, "cri": {**cri, "runtimes": runtimes}}))
-    if refused := [key for key in left if _REFUSED & set(key.split("."))]:
-        raise ConfigError(f"these settings are not supported: {', '.join(refused)}")
+    left = dict(_set_values({**document, "grpc": grpc, "cri": {**cri, "runtimes": runtimes}}))
+    of_containerd = {uri: table for uri, table in plugins.items() if uri in _PLUGINS_WITH_REFUSED_KEYS}
+    given = left | dict(_set_values(of_containerd))
+    if refused := [key for key, value in given.items() if is_refused(key, value)]:
+        raise ConfigError(f"these settings are not supported: {', '.join(refused)}: remove them, or use containerd")
     if left:
         logger.warning("these settings are without effect: %s", ", ".join(map(explained, left)))
     return config
@@ -170,10 +187,14 @@ def _merged(under: JSONObject, over: JSONObject) -> JSONObject:
     return {**under, **over, **{key: _merged(under[key], over[key]) for key in both}}
 
 
-def set_keys(table: JSONObject, prefix: str = "") -> Iterator[str]:
+def set_keys(table: JSONObject) -> Iterator[str]:
     """Yield the dotted keys of a TOML table whose values are neither false nor empty."""
+    return (key for key, _ in _set_values(table))
+
+
+def _set_values(table: JSONObject, prefix: str = "") -> Iterator[tuple[str, object]]:
     for key, value in table.items():
         if isinstance(value, dict):
-            yield from set_keys(value, f"{prefix}{key}.")
+            yield from _set_values(value, f"{prefix}{key}.")
         elif value:
-            yield prefix + key
+            yield prefix + key, value

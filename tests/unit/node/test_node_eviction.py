@@ -13,6 +13,7 @@ from sextant.foundation.config import ConfigError
 from sextant.node.eviction.ranking import PodUsage, pressure_rejection, rank
 from sextant.node.kubeletconfig import read_kubelet_configuration
 from sextant.node.machine.capacity import NodeCapacity
+from sextant.node.pod.ignored import refused_fields
 from sextant.node.thresholds import Observation, PressureTracker
 from sextant.testing.fake_cri import CallError
 
@@ -296,6 +297,20 @@ async def test_ignored_fields_are_warned_about(world):
     await world.start()
     await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
     await world.until_told("web", "UnsupportedField", "This node ignores spec.securityContext.seLinuxOptions")
+
+
+@pytest.mark.slow
+async def test_on_a_machine_with_selinux_a_pod_does_not_start_without_its_label(world, monkeypatch, tmp_path):
+    monkeypatch.setattr("sextant.node.agent._SELINUX", tmp_path)
+    await world.start()
+    await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
+    await world.until_told("web", "Failed", "this node cannot apply spec.securityContext.seLinuxOptions")
+
+
+def test_only_what_changes_a_result_is_refused():
+    container = {"name": "c", "securityContext": {"seLinuxOptions": {"type": "spc_t"}}}
+    spec = {"containers": [container], "volumes": [{"name": "v", "emptyDir": {"medium": "HugePages-2Mi"}}]}
+    assert list(refused_fields({"spec": spec}, has_selinux=True)) == ["spec.volumes[v].emptyDir.medium"]
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """containerd's configuration file and flags; what AppArmor and CDI make of a container's config; gzip in any pieces."""
 
 import gzip
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from sextant.runtime.plugins.builtin import loaders
 from sextant.runtime.program import containerd
 from sextant.runtime.spec import apparmor, cdi
 from sextant.runtime.unpack.stream import decompress
+from tests.support.peers import PEERS
 
 CONFIG = """
 version = 2
@@ -193,11 +195,11 @@ def test_gzip_members_in_any_pieces(sizes: list[int], step: int) -> None:
 def test_the_keys_of_a_plugin_without_settings_are_logged(tmp_path: Path, caplog) -> None:
     (tmp_path / "config.toml").write_text(
         "[plugins]\n"
-        '"io.containerd.snapshotter.v1.overlayfs" = { root_path = "/a", sync_remove = false }\n'
+        '"io.containerd.snapshotter.v1.overlayfs" = { slow_chown = true, sync_remove = false }\n'
         '"io.containerd.image-verifier.v1.bindir" = { bin_dir = "/b" }'
     )
     loaders(served("-c", tmp_path / "config.toml"), Registry())
-    assert caplog.messages == ["these settings are without effect: io.containerd.snapshotter.v1.overlayfs.root_path"]
+    assert caplog.messages == ["these settings are without effect: io.containerd.snapshotter.v1.overlayfs.slow_chown"]
 
 
 def test_the_printed_default_configuration_names_runc(capsys):
@@ -206,3 +208,65 @@ def test_the_printed_default_configuration_names_runc(capsys):
     printed = capsys.readouterr().out
     assert 'default_runtime_name = "runc"' in printed
     assert 'BinaryName = "runc"' in printed
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'containerd.runtimes.runsc = { runtime_type = "io.containerd.runsc.v1", options.ConfigPath = "/runsc.toml" }',
+        "containerd.runtimes.runc.options.NoNewKeyring = true",
+        'containerd.runtimes.runc.cni_conf_dir = "/other"',
+        'containerd.untrusted_workload_runtime.runtime_type = "io.containerd.kata.v2"',
+        'image_decryption.key_model = "pod"',
+        "disable_proc_mount = true",
+        "cni.max_conf_num = 2",
+        'stream_idle_timeout = "5m"',
+        'pinned_images.mine = "app:1"',
+    ],
+)
+def test_a_setting_that_protects_or_changes_a_result_is_refused(tmp_path: Path, capsys, line: str) -> None:
+    (tmp_path / "config.toml").write_text(f'version = 2\n[plugins."io.containerd.grpc.v1.cri"]\n{line}')
+    assert served("-c", tmp_path / "config.toml") == 1
+    assert "these settings are not supported: cri." in capsys.readouterr().err
+
+
+def test_such_a_setting_of_another_plugin_is_refused(tmp_path: Path, capsys) -> None:
+    (tmp_path / "config.toml").write_text(
+        'plugins."io.containerd.metadata.v1.bolt".content_sharing_policy = "isolated"'
+    )
+    assert served("-c", tmp_path / "config.toml") == 1
+    assert "not supported: io.containerd.metadata.v1.bolt.content_sharing_policy" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("package", ["debian", "docker"])
+def test_containerds_default_configuration_is_accepted(tmp_path: Path, package: str) -> None:
+    if not (containerd := PEERS / package / "usr/bin/containerd").exists():
+        pytest.skip("containerd is not installed")
+    text = subprocess.run([containerd, "config", "default"], capture_output=True, text=True, check=True).stdout
+    (tmp_path / "config.toml").write_text(text.replace("SystemdCgroup = false", "SystemdCgroup = true"))
+    assert served("-c", tmp_path / "config.toml").default_handler == "runc"
+
+
+def test_the_defaults_of_containerd_2_are_accepted(tmp_path: Path) -> None:
+    (tmp_path / "config.toml").write_text("""
+        version = 3
+        imports = ["conf.d/*.toml"]
+        [plugins."io.containerd.cri.v1.images"]
+        pinned_images.sandbox = "registry.k8s.io/pause:3.10"
+        image_decryption.key_model = "node"
+        [plugins."io.containerd.cri.v1.runtime"]
+        containerd.runtimes.runc = { runtime_type = "io.containerd.runc.v2", sandboxer = "podsandbox" }
+        cni.max_conf_num = 1
+        [plugins."io.containerd.nri.v1.nri"]
+        disable = false
+        default_validator.enable = false
+    """)
+    assert served("-c", tmp_path / "config.toml").default_handler == "runc"
+
+
+@pytest.mark.parametrize("pattern", ["policy.toml", "linked/*.toml"])
+def test_an_import_that_cannot_be_read_is_not_skipped(tmp_path: Path, capsys, pattern: str) -> None:
+    (tmp_path / "linked").symlink_to(tmp_path / "away")
+    (tmp_path / "config.toml").write_text(f'imports = ["{pattern}"]')
+    assert served("-c", tmp_path / "config.toml") == 1
+    assert "failed to load TOML" in capsys.readouterr().err

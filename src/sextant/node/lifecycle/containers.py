@@ -23,6 +23,7 @@ from sextant.node.pod.actions import Start
 from sextant.node.pod.criconfig import container_config
 from sextant.node.pod.environment import EnvironmentSourceError, environment
 from sextant.node.pod.hostsfile import hosts_mount
+from sextant.node.pod.ignored import refused_fields
 from sextant.node.pod.pullsecrets import every_credential, login_sources
 from sextant.node.pod.restart_all import current_round
 from sextant.node.pod.spec import find_container, log_directory
@@ -136,6 +137,11 @@ class ContainerStarter:
         parts: Mapping[str, JSONObject],
     ) -> JSONObject:
         services = self._services
+        refused = "" if services.is_simulated else ", ".join(refused_fields(pod, has_selinux=services.has_selinux))
+        if refused:
+            raise StartError(
+                "CreateContainerConfigError", f"this node cannot apply {refused}: remove that from the pod"
+            )
         if problem := root_problem(pod, container, image.image):
             raise StartError("CreateContainerConfigError", problem)
         try:

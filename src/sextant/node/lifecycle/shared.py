@@ -95,6 +95,7 @@ class PodServices:
     """Returns the clock of a pod's probes, if it is not ``clock``."""
     other_host_ips: tuple[str, ...] = ()
     """On a dual-stack node, its address in the secondary IP family."""
+    has_selinux: bool = field(default=False, kw_only=True)
 
     async def run_blocking(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run file system work in a thread. A simulated node has next to none, and runs it directly."""

@@ -1,4 +1,8 @@
-"""Pod fields that the API accepts and this node does not implement. No I/O."""
+"""Pod fields that the API accepts and this node does not implement. No I/O.
+
+A field that would protect something or change a result is refused. The others are those that the kubelet would not
+apply on this machine either, and Sextant's own annotations with a malformed value.
+"""
 
 from collections.abc import Iterator
 
@@ -16,24 +20,38 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.spec import every_container
 
 _BANDWIDTH = {"kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"}
+_UNCONFINED = "spc_t"
+"""The SELinux type by which a pod asks not to be confined, as those of CSI drivers do."""
 
 
 def ignored_fields(pod: JSONMapping) -> Iterator[str]:
-    """Yield the path of every unimplemented field that the pod sets."""
-    spec = pod["spec"]
+    """Yield the path of every field that the pod sets, and that has no effect if the pod runs."""
     for key in sorted(_BANDWIDTH & (pod["metadata"].get("annotations") or {}).keys()):
         yield f"metadata.annotations[{key}] (unless it runs the CNI plug-in bandwidth)"
     if (text := annotation(pod, STOP_SIGNAL)) and not signal_name(text):
         yield f"metadata.annotations[{STOP_SIGNAL}] (unless it names a signal)"
     yield from _malformed_annotations(pod)
-    for name in ("seLinuxOptions", "seLinuxChangePolicy"):
-        if (spec.get("securityContext") or {}).get(name):
-            yield f"spec.securityContext.{name}"
+    yield from _selinux_options(pod)
+
+
+def refused_fields(pod: JSONMapping, *, has_selinux: bool) -> Iterator[str]:
+    """Yield the path of every field that the pod sets, and without which none of its containers may start."""
+    spec = pod["spec"]
+    if has_selinux:
+        yield from _selinux_options(pod)
     for volume in spec.get("volumes") or ():
         if ((volume.get("emptyDir") or {}).get("medium") or "").startswith("HugePages"):
             yield f"spec.volumes[{volume['name']}].emptyDir.medium"
     for container in every_container(pod):
         yield from (f"containers[{container['name']}].{path}" for path in _of_container(container, spec))
+
+
+def _selinux_options(pod: JSONMapping) -> Iterator[str]:
+    contexts = {"spec": pod["spec"]} | {f"containers[{one['name']}]": one for one in every_container(pod)}
+    for path, owner in contexts.items():
+        options = (owner.get("securityContext") or {}).get("seLinuxOptions")
+        if options and options.get("type") != _UNCONFINED:
+            yield f"{path}.securityContext.seLinuxOptions"
 
 
 def _malformed_annotations(pod: JSONMapping) -> Iterator[str]:
@@ -45,8 +63,6 @@ def _malformed_annotations(pod: JSONMapping) -> Iterator[str]:
 
 
 def _of_container(container: JSONMapping, spec: JSONMapping) -> Iterator[str]:
-    if (container.get("securityContext") or {}).get("seLinuxOptions"):
-        yield "securityContext.seLinuxOptions"
     if (container.get("lifecycle") or {}).get("stopSignal"):
         yield "lifecycle.stopSignal"
     if container.get("workingDir") and spec.get("runtimeClassName") == "wasm":
