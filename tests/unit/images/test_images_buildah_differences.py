@@ -130,7 +130,7 @@ async def test_the_classic_api_obeys_both_ignore_files(tmp_path, monkeypatch, ge
     archive = tmp_path / "context.tar"
     archive.write_bytes(tar_of(files | ({".dockerignore": general} if general else {})))
 
-    async def build(_dockerfile, context, _cache, ignored):
+    async def build(_dockerfile, context, _cache, ignored, **_options):
         assert ignored == [".env*"]
         assert {file.name for file in context.iterdir()} == {"Dockerfile.dockerignore", *left}
         raise InterruptedError

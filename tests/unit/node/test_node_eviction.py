@@ -304,7 +304,9 @@ async def test_on_a_machine_with_selinux_a_pod_does_not_start_without_its_label(
     monkeypatch.setattr("sextant.node.agent._SELINUX", tmp_path)
     await world.start()
     await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
-    await world.until_told("web", "Failed", "this node cannot apply spec.securityContext.seLinuxOptions")
+    message = "Error: this node cannot apply spec.securityContext.seLinuxOptions: remove that from the pod"
+    await world.until_told("web", "Failed", message)
+    assert not world.running("web")
 
 
 def test_only_what_changes_a_result_is_refused():

@@ -11,6 +11,7 @@ from sextant._docker.buildkit import private_folders
 from sextant._docker.buildkit.runtime import Runtime
 from sextant._docker.buildkit.settings import Paths
 from sextant._docker.daemon import Daemon
+from sextant.foundation import _presence
 from sextant.foundation.trees import remove_path, remove_tree
 from sextant.runtime.system.mounts import mount_points, unmount_tree
 
@@ -18,7 +19,7 @@ from sextant.runtime.system.mounts import mount_points, unmount_tree
 async def remove_leftovers(daemon: Daemon) -> None:
     """Clean up while no ``buildkitd`` runs. After a failure, the next call completes the work."""
     paths = Paths(daemon)
-    if not paths.run.exists():
+    if not _presence.exists(paths.run):
         return
     try:
         async with aclosing(Runtime(daemon)) as runtime:

@@ -35,6 +35,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler, last_state
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.client.retries import retrying
+from sextant.foundation import _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
@@ -357,4 +358,4 @@ def _is_refusal(error: ConflictError | StatusError) -> bool:
 
 
 def _is_unused(directory: Path) -> bool:
-    return not (directory.exists() and any(directory.iterdir()))
+    return not (_presence.exists(directory) and any(directory.iterdir()))

@@ -8,6 +8,7 @@ from sextant._docker.errors import DockerError, NotFoundError
 from sextant._docker.model.mounts import BindOptions
 from sextant._docker.volumes.host_paths import opened
 from sextant._docker.volumes.volume import Volume
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.mountinfo import mount_of
@@ -76,7 +77,7 @@ def pin_subpath(directory: Path, path: str, place: Path) -> Path:
 
 def remove_mounts(directory: Path) -> None:
     """Unmount what is at or below a directory of mount points, and remove it."""
-    if directory.exists():
+    if _presence.exists(directory):
         for point in (*subpath.mounts_below(directory), str(directory)):
             mounts.unmount(Path(point))
         remove_tree(directory)

@@ -26,6 +26,7 @@ from sextant._project.sources.python_project import PORT, PythonProject
 from sextant._project.sources.watching import CONFLICT_SUFFIX, Snapshot, snapshot_of_files, take_snapshot
 from sextant._project.trust.build_grants import granted_ssh, may_use_logins, with_copied_keys
 from sextant._project.trust.sandbox import BuildSandbox
+from sextant.foundation import _presence
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._network import NetworkGrants, asks_for_host_network
@@ -351,7 +352,7 @@ async def _build_python(
     if names := credential_files(project.directory, files):
         cache.progress(f"warning: the image gets {', '.join(names)}: name files with secrets in .dockerignore")
     base = await _with_dependencies(await _host_python(cache), project, cache, launcher)
-    search_path = [_APP, *([f"{_APP}/src"] if (project.directory / "src").is_dir() else []), PACKAGES]
+    search_path = [_APP, *([f"{_APP}/src"] if _presence.is_dir(project.directory / "src") else []), PACKAGES]
     env: dict[str, str | int] = {"PORT": PORT, "PYTHONUNBUFFERED": 1, "PYTHONPATH": ":".join(search_path)}
     env["PATH"] = f"{PACKAGES}/bin:/usr/local/bin"
     settings = Recipe(command=project.command(), env=env, user=_NOBODY, workdir=_APP)

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.images.building._syntax import (
     HEREDOC,
     WORD,
@@ -524,7 +525,7 @@ def _short_name(image: str) -> str:
 
 
 def find_dockerfile(directory: Path) -> Path | None:
-    return next((directory / name for name in FILE_NAMES if (directory / name).is_file()), None)
+    return next((directory / name for name in FILE_NAMES if _presence.is_file(directory / name)), None)
 
 
 def _platform_arguments() -> dict[str, str]:

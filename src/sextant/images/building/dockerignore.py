@@ -42,7 +42,7 @@ class DockerIgnore:
     def load(cls, context: Path, file: Path | None = None) -> "DockerIgnore":
         """Read ``file``, by default the build context's ``.dockerignore``. If there is none, nothing is excluded."""
         file = file or context / FILE_NAME
-        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if _presence.exists(file) else ())
+        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if _is_there(file) else ())
 
     @property
     def has_rules(self) -> bool:
@@ -66,10 +66,19 @@ class DockerIgnore:
         return absolute.removeprefix(prefix) if absolute.startswith(prefix) else ""
 
 
+def _is_there(file: Path) -> bool:
+    """Whether an ignore file exists. One that is a broken link is an error, or its secrets would enter the image."""
+    if _presence.exists(file):
+        return True
+    if file.is_symlink():
+        raise InvalidArgumentError(f"{file} is a link to {file.readlink()}, which does not exist")
+    return False
+
+
 def find_ignore_file(context: Path, dockerfile: Path) -> Path | None:
     """Return the ignore file that applies to a Dockerfile build: the Dockerfile's own, else the context's."""
     files = (Path(f"{dockerfile.absolute()}{FILE_NAME}"), context / FILE_NAME, context / ".containerignore")
-    return next((file for file in files if _presence.exists(file)), None)
+    return next((file for file in files if _is_there(file)), None)
 
 
 def rules_without(output: Path, context: Path, dockerfile: Path) -> list[str] | None:

@@ -13,6 +13,7 @@ from typing import BinaryIO
 
 from isal import isal_zlib
 
+from sextant.foundation import _presence
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
@@ -59,7 +60,7 @@ def tree_of(
     pattern in ``exclude`` matches their name or their path below ``source``.
     """
     ignore = ignore or DockerIgnore(source)
-    if source.is_dir():
+    if _presence.is_dir(source):
         tree = _entries_below(source, target, [pattern.rstrip("/") for pattern in (*_NEVER, *exclude)], owner, ignore)
         if tree or not ignore.excludes(source):
             return {target: Entry(owner=owner)} | tree
@@ -75,7 +76,7 @@ def _entries_below(source: Path, target: str, patterns: list[str], owner: int, i
             relative = path.relative_to(source)
             if any(fnmatch.fnmatchcase(name, pattern) for name in (path.name, str(relative)) for pattern in patterns):
                 continue
-            is_directory, is_excluded = path.is_dir() and not path.is_symlink(), ignore.excludes(path)
+            is_directory, is_excluded = _presence.is_dir(path) and not path.is_symlink(), ignore.excludes(path)
             if is_directory and (not is_excluded or ignore.may_include_below(path)):
                 pending.append(path)
             if is_excluded:

@@ -107,7 +107,7 @@ def installed_tree(requirements: Iterable[str], interpreter: str) -> Tree:
         is_editable = '"editable":true' in (distribution.read_text("direct_url.json") or "").replace(" ", "")
         for name in distribution.files or ():
             file = Path(name.locate())
-            if not file.is_file() or name.suffix == ".pyc" or name.name in _OF_THIS_MACHINE:
+            if not _presence.is_file(file) or name.suffix == ".pyc" or name.name in _OF_THIS_MACHINE:
                 continue
             if is_editable and name.suffix == ".pth":
                 tree |= _editable_packages(file)

@@ -1,5 +1,6 @@
 """The image recipe: ``image.yaml``, or ``[tool.sextant.image]`` in ``pyproject.toml``."""
 
+import os
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
@@ -7,7 +8,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
@@ -63,7 +64,7 @@ def dockerfile_of(place: Path) -> Path | None:
 
 def has_recipe(directory: Path) -> bool:
     """Whether the directory has an ``image.yaml``, or a ``pyproject.toml`` with the table ``tool.sextant.image``."""
-    if (directory / "image.yaml").exists():
+    if os.path.lexists(directory / "image.yaml"):
         return True
     return "image" in read_toml(directory / "pyproject.toml").get("tool", {}).get("sextant", {})
 
@@ -71,7 +72,7 @@ def has_recipe(directory: Path) -> bool:
 def read_toml(file: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> dict[str, Any]:
     """Parse a TOML file; return an empty dict if it does not exist."""
     try:
-        return tomllib.loads(as_utf8(read(file)).decode()) if file.exists() else {}
+        return tomllib.loads(as_utf8(read(file)).decode()) if _presence.exists(file) else {}
     except (tomllib.TOMLDecodeError, UnicodeError) as problem:
         raise InvalidArgumentError(f"{file}: {problem}") from problem
 
@@ -79,7 +80,7 @@ def read_toml(file: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> di
 def load_recipe(place: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> tuple[Recipe, Path]:
     """Load the image recipe from a file or directory; also return the directory that its paths are relative to."""
     candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
-    file = next((candidate for candidate in candidates if candidate.exists()), None)
+    file = next((candidate for candidate in candidates if os.path.lexists(candidate)), None)
     if file is None:
         raise InvalidArgumentError(f"{place} has no Dockerfile, image.yaml or pyproject.toml")
     try:

@@ -16,6 +16,7 @@ from pathlib import Path
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from xml.etree import ElementTree as ET
 
+from sextant.foundation import _presence
 from sextant.images.building._yarn_settings import YARN_FILE, may_mount_yarn_file, proxy_settings, registry_settings
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
@@ -162,8 +163,17 @@ def _has_line(file: Path, start: bytes, ignore: DockerIgnore) -> bool:
     return bool(re.search(b"^" + start, as_utf8(file.read_bytes()), re.MULTILINE))
 
 
+def _users_settings(file: Path) -> bytes | None:
+    """Read a tool's settings, or raise: without them, a build would ask the public registry for private packages.
+
+    A home folder that this user may not enter is somebody else's.
+    """
+    is_in_reach = os.path.lexists(file) or (os.path.lexists(file.parent) and not os.access(file.parent, os.F_OK))
+    return _presence.read_settings(file) if is_in_reach else None
+
+
 def _assignments(*files: Path) -> dict[str, str]:
-    texts = (as_utf8(file.read_bytes()).decode(errors="replace") for file in files if os.access(file, os.R_OK))
+    texts = (as_utf8(_users_settings(file) or b"").decode(errors="replace") for file in files)
     pairs = re.findall(r"^[ \t]*([^\s#;=]+)[ \t]*=(.*)", "\n".join(texts), re.MULTILINE)
     return {key: value.strip().strip("\"'") for key, value in pairs}
 
@@ -334,7 +344,7 @@ def _add_maven(settings: ToolSettings, environment: Mapping[str, str], home: Pat
 
 def _maven_settings(file: Path, environment: Mapping[str, str]) -> ET.Element:
     """Read the user's Maven settings, without XML namespaces and with ``${env.NAME}`` expanded."""
-    text = file.read_bytes() if os.access(file, os.R_OK) else b"<settings/>"
+    text = _users_settings(file) or b"<settings/>"
     try:
         root = ET.fromstring(text)  # noqa: S314 - the user's own file
     except ET.ParseError as error:

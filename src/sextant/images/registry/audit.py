@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.foundation import _presence
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, write_atomic
@@ -140,5 +141,5 @@ def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
 
 def rotated_logs(path: Path) -> list[Path]:
     """Return the log's earlier files, oldest first."""
-    numbered = [file for file in path.parent.glob(f"{path.name}.*") if file.suffix[1:].isdecimal()]
+    numbered = [file for file in _presence.entries(path.parent, f"{path.name}.*") if file.suffix[1:].isdecimal()]
     return sorted((file for file in numbered if not file.samefile(path)), key=lambda file: int(file.suffix[1:]))

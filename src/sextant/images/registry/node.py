@@ -6,6 +6,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.images.content import ContentStore
 from sextant.images.local import LocalImage
 from sextant.images.oci.manifest import Descriptor, Manifest, parse_manifest
@@ -65,7 +66,7 @@ class NodeImages:
 
     def find(self, reference: Reference) -> LocalImage | None:
         """Return the image with this tag or digest, in the node's own content store; None if there is none."""
-        for file in self._root.glob("images/*.json"):
+        for file in _presence.entries(self._root / "images", "*.json"):
             with contextlib.suppress(FileNotFoundError):  # removed meanwhile
                 image = orjson.loads(file.read_bytes())
                 if str(reference) in (*image["tags"], *image["digests"]):

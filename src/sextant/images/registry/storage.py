@@ -9,6 +9,7 @@ from typing import Self
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.files import LockFile, fsync_dir, make_dir, write_atomic
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
@@ -33,8 +34,8 @@ class Storage:
     def __init__(self, directory: Path, neighbour: Path | None = None) -> None:
         make_dir(directory)
         version = directory / "registry-format"
-        if not version.exists():
-            if (directory / "blobs").exists():
+        if not _presence.exists(version):
+            if _presence.exists(directory / "blobs"):
                 raise InvalidArgumentError(f"{directory} holds the blobs of something else: give the registry its own")
             write_atomic(version, f"{FORMAT}\n")
         if (found := version.read_text().strip()) != FORMAT:
@@ -101,7 +102,7 @@ class StoredRepository:
         self._content = content
 
     def has_blob(self, digest: str) -> bool:
-        return self._entry("blobs", digest).exists() and self._content.has(digest)
+        return _presence.exists(self._entry("blobs", digest)) and self._content.has(digest)
 
     def blob(self, digest: str) -> Path:
         if not self.has_blob(digest):
@@ -115,7 +116,7 @@ class StoredRepository:
         _remove(self._entry("blobs", digest))
 
     def tags(self) -> list[str]:
-        if not self._directory.exists():
+        if not _presence.exists(self._directory):
             raise ProtocolError(404, "NAME_UNKNOWN", f"repository name not known to registry: {self.name}")
         return sorted(filter(is_tag, _names(self._directory / "tags")))
 
@@ -142,7 +143,7 @@ class StoredRepository:
         for part in _parts(manifest):
             is_elsewhere = ".nondistributable." in part.media_type or ".foreign." in part.media_type
             entry = self._entry("manifests" if isinstance(manifest, Index) else "blobs", part.digest)
-            if not is_elsewhere and not (entry.exists() and self._content.has(part.digest, part.size)):
+            if not is_elsewhere and not (_presence.exists(entry) and self._content.has(part.digest, part.size)):
                 raise ProtocolError(
                     400, "MANIFEST_BLOB_UNKNOWN", f"{self.name} has no {part.digest} of {part.size} bytes"
                 )
@@ -179,13 +180,13 @@ class StoredRepository:
 
     def _remember(self, tag: str, successor: str) -> None:
         """Before ``tag`` moves to the manifest ``successor``, add its current manifest to the tag's history."""
-        if (file := self._directory / "tags" / tag).exists() and (former := file.read_text()) != successor:
+        if _presence.exists(file := self._directory / "tags" / tag) and (former := file.read_text()) != successor:
             history = [*(digest for digest in self._history(tag) if digest not in (former, successor)), former]
             _write(self._directory / "history" / tag, "\n".join(history).encode())
 
     def _history(self, tag: str) -> list[str]:
         file = self._directory / "history" / tag
-        return file.read_text().split() if file.exists() else []
+        return file.read_text().split() if _presence.exists(file) else []
 
     def untagged(self) -> list[str]:
         """Return the manifests that are unreachable from any tag, each index before its members."""
@@ -225,7 +226,7 @@ class StoredRepository:
         """Return a manifest and, if it is an index, its members at any depth."""
         found, pending = set[str](), [root]
         while pending:
-            if (digest := pending.pop()) in found or not self._entry("manifests", digest).exists():
+            if (digest := pending.pop()) in found or not _presence.exists(self._entry("manifests", digest)):
                 continue
             found.add(digest)
             if isinstance(manifest := parse_manifest(self._content.read(digest)), Index):
@@ -272,7 +273,10 @@ def _parts(manifest: Index | Manifest) -> tuple[Descriptor, ...]:
 
 
 def _names(directory: Path) -> list[str]:
-    return [path.name for path in directory.iterdir()] if directory.exists() else []
+    """List a folder of records. If one that cannot be read counted as empty, its blobs would be collected."""
+    if cause := _presence.why_dangling(directory):
+        raise OSError(f"{directory} cannot be listed: {cause}")
+    return [path.name for path in directory.iterdir()] if _presence.exists(directory) else []
 
 
 def _write(path: Path, data: bytes) -> None:
@@ -281,6 +285,6 @@ def _write(path: Path, data: bytes) -> None:
 
 
 def _remove(path: Path) -> None:
-    if path.exists():
+    if _presence.exists(path):
         path.unlink()
         fsync_dir(path.parent)

@@ -79,7 +79,9 @@ class Access:
         """Yield the repository of ``reference``. Each host, mirror or redirect target gets only its own login."""
         host = reference.host
         plain = is_loopback(host) or host in self.insecure
-        directories = [directory for directory in self.hosts_directories if os.access(directory, os.X_OK)]
+        # The folders of containerd and Docker may be closed to this user, and then hold the settings of others.
+        closed = [directory for directory in HOSTS_DIRECTORIES if not os.access(directory, os.X_OK)]
+        directories = [directory for directory in self.hosts_directories if directory not in closed]
         servers = hosts_of(host, directories, plain_http=plain)
         logins = partial(self.login, path=reference.path)
         holders = await self._holders(reference, directories)

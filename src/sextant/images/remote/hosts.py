@@ -101,7 +101,7 @@ def _configured(directory: Path, own: RegistryHost) -> list[RegistryHost]:
         try:
             return parse_hosts(tomllib.loads(file.read_text()), directory, own)
         except (tomllib.TOMLDecodeError, UnicodeDecodeError, InvalidArgumentError) as problem:
-            logger.error("%s is not used: %s", file, problem)  # noqa: TRY400 - the reader's, not ours
+            raise InvalidArgumentError(f"{file}: {problem}") from problem  # or a pull would bypass its mirrors
     return [_with_certificates(directory, own)]
 
 
@@ -180,8 +180,8 @@ def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
 
     ``*.crt`` files are CAs, and ``*.cert`` files are client certificates with a ``.key`` of the same name.
     """
-    certificates = sorted(directory.glob("*.cert"))
+    certificates = _presence.entries(directory, "*.cert")
     keys = (certificate.with_suffix(".key") for certificate in certificates)
     pairs = tuple((one, key if _presence.exists(key) else one) for one, key in zip(certificates, keys, strict=True))
-    authorities = tuple(sorted(directory.glob("*.crt")))
+    authorities = tuple(_presence.entries(directory, "*.crt"))
     return replace(own, ca_files=authorities, client_pairs=pairs, skip_verify=own.skip_verify and not authorities)

@@ -30,6 +30,7 @@ from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import NAMESPACES, PODS
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation import _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, write_atomic
@@ -284,11 +285,11 @@ class KeptFiles:
         layout = PodLayout.read(self._pod_root / meta.uid(record.holder))
         for volume in record.holder["spec"].get("volumes") or ():
             path = layout.plugin_directory(EMPTY_DIR) / volume["name"]
-            if volume["name"] in names and "emptyDir" in volume and path.is_dir() and not path.is_mount():
+            if volume["name"] in names and "emptyDir" in volume and _presence.is_dir(path) and not path.is_mount():
                 path.rename(self._root / record.origin / path.name)
 
     def _return_volumes(self, record: _Record) -> None:
-        for volume in (self._root / record.origin).glob("*/"):
+        for volume in filter(_presence.is_dir, _presence.entries(self._root / record.origin)):
             directory = PodLayout.create(self._pod_root / meta.uid(record.holder)).plugin_directory(EMPTY_DIR)
             directory.mkdir(parents=True, exist_ok=True)
             volume.rename(directory / volume.name)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.volumes._secret_storage import needs_host_ids
@@ -47,10 +48,9 @@ class UserNamespaces:
 
     def _mappings(self, uid: str) -> JSONObject:
         file = self._root / uid / "userns"
-        if not file.exists():
-            taken = {
-                orjson.loads(path.read_bytes())["uidMappings"][0]["hostId"] for path in self._root.glob("*/userns")
-            }
+        if not _presence.exists(file):
+            others = filter(_presence.exists, (pod / "userns" for pod in _presence.entries(self._root)))
+            taken = {orjson.loads(path.read_bytes())["uidMappings"][0]["hostId"] for path in others}
             first = next(first_id for first_id in itertools.count(FIRST, LENGTH) if first_id not in taken)
             ranges = [{"hostId": first, "containerId": 0, "length": LENGTH}]
             file.parent.mkdir(parents=True, exist_ok=True)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
@@ -67,7 +68,7 @@ class DeviceManager:
         self._is_active = is_active
         self._on_change = on_change
         self._checkpoint = directory / "allocations.json"
-        kept = orjson.loads(self._checkpoint.read_bytes()) if self._checkpoint.exists() else {}
+        kept = orjson.loads(self._checkpoint.read_bytes()) if _presence.exists(self._checkpoint) else {}
         self._plugins = {name: _Plugin(directory) for name in kept.get("resources", ())}
         self._allocations: list[JSONObject] = kept.get("allocations", [])
         self._allocating = asyncio.Lock()

@@ -5,6 +5,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.node.volumes.mounter import MountError, run_mount
 
 logger = logging.getLogger("sextant.node.volumes")
@@ -19,7 +20,7 @@ def mount_local(volume: Path, mount_point: Path, options: Sequence[str]) -> Path
         _bind(volume, mount_point)
         run_mount("-o", ",".join(["remount", "bind", *options]), mount_point)
         return mount_point
-    if os.geteuid() == 0 and volume.is_dir():
+    if os.geteuid() == 0 and _presence.is_dir(volume):
         try:
             _bind(volume, mount_point)
         except MountError as error:  # as without root, if the host has mounted something inside the volume
@@ -28,7 +29,7 @@ def mount_local(volume: Path, mount_point: Path, options: Sequence[str]) -> Path
 
 
 def _bind(volume: Path, mount_point: Path) -> None:
-    if volume.is_dir():
+    if _presence.is_dir(volume):
         mount_point.mkdir(parents=True, exist_ok=True, mode=0o750)
     elif not mount_point.exists():
         mount_point.parent.mkdir(parents=True, exist_ok=True)

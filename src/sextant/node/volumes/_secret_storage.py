@@ -10,6 +10,7 @@ import platform
 import re
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.node.volumes.atomic_writer import DATA_LINK
@@ -28,7 +29,7 @@ def secret_directories(pod: JSONMapping, layout: PodLayout) -> list[Path]:
     """Return the directories that exist for a pod's volumes with secrets."""
     volumes = filter(holds_secrets, pod["spec"].get("volumes") or ())
     directories = (layout.plugin_directory(api_plugin(volume)) / volume["name"] for volume in volumes)
-    return [directory for directory in directories if directory.is_dir()]
+    return [directory for directory in directories if _presence.is_dir(directory)]
 
 
 def needs_host_ids(pod: JSONMapping) -> bool:

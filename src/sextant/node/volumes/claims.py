@@ -7,6 +7,7 @@ from pathlib import Path
 
 from sextant.api.docker_annotations import SAME_VOLUME, annotation
 from sextant.apimachinery.node_affinity import fits_node
+from sextant.foundation import _presence
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.volumes.sources import Context, VolumePendingError, VolumeSourceError
@@ -115,7 +116,7 @@ def host_directory(volume: JSONMapping, own: Path | None) -> Path | None:
         here: Path = own / volume["metadata"]["name"]
         tail = Path(volume["spec"]["local"]["path"]).parts[-5:]  # of a further node: nodes/NUMBER/node/volumes/NAME
         further = own.parent.parent.joinpath(*tail)
-        return further if tail[0] == "nodes" and not here.is_dir() and further.is_dir() else here
+        return further if tail[0] == "nodes" and not _presence.is_dir(here) and _presence.is_dir(further) else here
     source = volume["spec"].get("hostPath") or volume["spec"].get("local")
     return Path(source["path"]) if source else None
 
@@ -131,7 +132,7 @@ def local_place(volume: JSONMapping, own: Path, translate: Callable[[Path], Path
     path = translate(path)
     if path == own / name:
         own.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if not path.is_dir():
+        if not _presence.is_dir(path):
             if os.path.isdir(named := volume["spec"]["local"]["path"]):  # noqa: PTH112 - it may be unreadable
                 logger.warning(
                     "volume %s starts empty in %s: another data directory's %s is not used", name, own, named
@@ -139,7 +140,7 @@ def local_place(volume: JSONMapping, own: Path, translate: Callable[[Path], Path
             make_shared_directory(path)  # nobody but the containers gets past the directory above
             for directory in (own, own.parent):  # or a power cut could lose the volume, with files that were synced
                 fsync_dir(directory)
-    if not path.exists():
+    if not _presence.exists(path):
         raise VolumeSourceError(f'path "{path}" does not exist')
     return path
 

@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 import orjson
 
 from sextant.api.attachments import attachment_name, unique_volume_name
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.plugins.drivers import Driver
@@ -140,7 +141,7 @@ class CSIVolumes:
                 except (GrpcError, VolumeSourceError) as error:
                     raise OSError(f'UnmountVolume.TearDown failed for volume "{file.parent.name}" : {error}') from error
                 file.unlink()
-        if (self._pods / uid / _IN_POD).exists():  # also if only the report failed last time
+        if _presence.exists(self._pods / uid / _IN_POD):  # also if only the report failed last time
             await self.report_in_use()
 
     async def _unpublish(self, file: Path, volume_data: JSONObject) -> None:

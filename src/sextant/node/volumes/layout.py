@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONMapping
 
@@ -47,7 +48,7 @@ class PodLayout:
         try:
             version = (root / "layout").read_text().strip()
         except FileNotFoundError:
-            return cls(root, 1 if (root / "volumes").exists() else VERSION)
+            return cls(root, 1 if _presence.exists(root / "volumes") else VERSION)
         if version != str(VERSION):
             raise OSError(f"{root} has layout {version!r}, and this release reads 1 and {VERSION}: recreate the pod")
         return cls(root)
@@ -56,7 +57,7 @@ class PodLayout:
     def create(cls, root: Path) -> Self:
         """Like ``read``, and record the version of a new directory before any volume is made in it."""
         layout = cls.read(root)
-        if layout.version == VERSION and not (root / "layout").exists():
+        if layout.version == VERSION and not _presence.exists(root / "layout"):
             root.mkdir(parents=True, exist_ok=True)
             write_atomic(root / "layout", f"{VERSION}\n")
         return layout

@@ -14,6 +14,7 @@ from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.events import EventRecorder
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.trees import remove_tree
 from sextant.node.logs.termination import message_file
@@ -348,7 +349,7 @@ class VolumeManager:
         self.mark_unused(uid)
         # subPaths first: they would keep a driver's disk in use
         for directory in (self.pod_dir(uid) / "volume-subpaths", self.pod_dir(uid) / "volumes" / LOCAL):
-            if directory.exists():
+            if _presence.exists(directory):
                 await asyncio.to_thread(unmount_below, directory)
         if self._has_real_pods:
             await _nfs.unmount_all(self.pod_dir(uid) / "volumes" / NFS)
@@ -395,7 +396,7 @@ class VolumeManager:
 
     def known_uids(self) -> set[str]:
         """Return the UIDs of pods with a directory here, for orphan clean-up."""
-        return {path.name for path in self._root.iterdir()} if self._root.is_dir() else set()
+        return {path.name for path in self._root.iterdir()} if _presence.is_dir(self._root) else set()
 
 
 def needed_volumes(pod: JSONMapping) -> list[JSONObject]:
@@ -545,11 +546,11 @@ def _empty_dir(directory: Path, source: Mapping[str, Any], group: int | None, me
     kubelet's. ``group`` is the pod's ``fsGroup``, if any.
     """
     is_memory = source.get("medium") == "Memory"
-    if directory.is_dir() and (not is_memory or directory.is_mount()):
+    if _presence.is_dir(directory) and (not is_memory or directory.is_mount()):
         return
     owner = group if os.geteuid() == 0 else None
     mode = 0o777 if group is None else 0o2777
-    if not directory.is_dir():
+    if not _presence.is_dir(directory):
         make_shared_directory(directory, mode, owner)
     if is_memory:
         sizes = [size for size in (Quantity.parse(source.get("sizeLimit") or 0).value(), memory_bound) if size]

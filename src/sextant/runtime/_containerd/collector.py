@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from datetime import datetime
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.trees import remove_tree
 from sextant.runtime._containerd.cri_images import CRIImages
@@ -57,7 +58,7 @@ class Collector:
                 storage.settle_commit(namespace, key)
         for namespace, key, record in storage.snapshots.everything():
             snapshot = storage.snapshotter.get(record["backend"])
-            is_lost = snapshot is None or not storage.snapshotter.files(snapshot).exists()
+            is_lost = snapshot is None or not _presence.exists(storage.snapshotter.files(snapshot))
             if is_lost and record["snapshotter"] == self._daemon.snapshotter_name:
                 logger.warning("snapshot %s in namespace %s has lost its files", key, namespace)
                 storage.snapshots.delete(namespace, key)

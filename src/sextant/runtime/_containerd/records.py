@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
@@ -34,7 +35,7 @@ class Table:
         self._must_store = must_store
         self._records: dict[str, dict[str, JSONObject]] = {}
         self._batched: set[tuple[str, str]] = set()
-        if directory.exists():
+        if _presence.exists(directory):
             self._load()
 
     def _load(self) -> None:
@@ -103,7 +104,7 @@ class Table:
         record = self.get(namespace, key)
         if (namespace, key) in self._batched:
             self._store(namespace, key, None)
-        elif self._directory.exists():
+        elif _presence.exists(self._directory):
             self._files.delete(_file_name(namespace, key))
             if not _is_temporary(record):
                 fsync_dir(self._directory)

@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 from typing import Final
 
-from sextant.foundation import syscalls
+from sextant.foundation import _presence, syscalls
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.jsonio import JSONObject
 
@@ -43,7 +43,7 @@ def deny_console(spec: JSONObject, cgroups: CgroupTree) -> None:
         return
     if cgroups.version == 2:
         attach_filter(cgroups.root / path)
-    elif (cgroups.root / "devices").exists():
+    elif _presence.exists(cgroups.root / "devices"):
         (cgroups.root / "devices" / path / "devices.deny").write_text(f"c {_MAJOR}:{_MINOR} rwm")
 
 

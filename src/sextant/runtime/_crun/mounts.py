@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from sextant.foundation import _presence
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.errors import InternalError
@@ -19,7 +20,11 @@ def _is_bind(mount: JSONObject) -> bool:
 
 def with_inherited_flags(mount: JSONObject) -> JSONObject:
     """Give a bind mount without flags of its own those of its source. runc leaves them, and crun would clear them."""
-    if not _is_bind(mount) or not _OWN_FLAGS.isdisjoint(mount["options"]) or not Path(mount["source"]).exists():
+    if (
+        not _is_bind(mount)
+        or not _OWN_FLAGS.isdisjoint(mount["options"])
+        or not _presence.exists(Path(mount["source"]))
+    ):
         return mount
     flags = os.statvfs(mount["source"]).f_flag
     inherited = [name for name, bit in _FLAGS.items() if flags & bit]

@@ -18,6 +18,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.trees import remove_tree, tree_usage
 from sextant.runtime._keep_id import trees
@@ -55,7 +56,7 @@ class Snapshot:
 
 def _read(directory: Path) -> Snapshot | None:
     """Read a snapshot's metadata; None if a crash left it incomplete. Such layers are unpacked again on demand."""
-    if directory.name.startswith("new-") or not (directory / "meta.json").exists():
+    if directory.name.startswith("new-") or not _presence.exists(directory / "meta.json"):
         return None
     try:
         return Snapshot(**orjson.loads((directory / "meta.json").read_bytes()))
@@ -112,7 +113,12 @@ class Snapshotter:
         for note in self.directory.glob("[0-9]*/committing"):
             snapshot, name = _read(note.parent), note.read_text()
             moved = self.directory / name / "fs"
-            if snapshot and _OWN_NAME.fullmatch(name) and moved.exists() and not self.files(snapshot).exists():
+            if (
+                snapshot
+                and _OWN_NAME.fullmatch(name)
+                and _presence.exists(moved)
+                and not _presence.exists(self.files(snapshot))
+            ):
                 moved.rename(self.files(snapshot))
             note.unlink()
 

@@ -14,6 +14,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
@@ -201,7 +202,7 @@ class ImageStore:
 
     def is_claimed(self, image: Image) -> bool:
         """Whether Docker's clients have the image, which pins it. Their engine need not be loaded."""
-        return self._claim(image).exists()
+        return _presence.exists(self._claim(image))
 
     def require_no_docker_container(self, image: Image) -> None:
         """Raise ``FailedPreconditionError`` if a container of Docker's clients, running or not, has this image."""

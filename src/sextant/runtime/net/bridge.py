@@ -9,7 +9,7 @@ from ipaddress import AddressValueError, IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any
 
-from sextant.foundation import sysctls
+from sextant.foundation import _presence, sysctls
 from sextant.foundation._firewall_mark import CLEARING_HOOK, MARK, MARKING_HOOK, admit_answers
 from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation._periodic import every
@@ -57,7 +57,7 @@ class BridgeNetwork:
         self._is_filtered = True  # whether bridged packets passed netfilter when the rules were written
         self._firewall_problem = ""
         self._refused_sysctls: set[str] = set()
-        self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
+        self.pool = self._pool(self._told.read_text() if _presence.exists(self._told) else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
         self._seal = TableSeal(f"ip {self.table}")
         self.problem = "not started"

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import run_program, search_path
 from sextant.runtime.errors import InternalError, InvalidArgumentError, UnavailableError
@@ -145,7 +146,7 @@ class CNINetwork:
 
 def configuration_files(directory: Path) -> list[Path]:
     """Return a directory's CNI configurations. The first one counts."""
-    return sorted(path for path in directory.glob("*") if path.suffix in (".conflist", ".conf", ".json"))
+    return sorted(path for path in _presence.entries(directory) if path.suffix in (".conflist", ".conf", ".json"))
 
 
 def _version(network: JSONObject) -> str:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation._firewall_mark import MARK
 from sextant.foundation.nftables import generation, is_in_kernel
 from sextant.foundation.programs import Outcome, find_program, run_program
@@ -174,7 +175,7 @@ async def _legacy_rules(run: Run) -> list[str]:
 
 
 def _is_legacy_used() -> bool:
-    return LEGACY_TABLES.exists() and "filter" in LEGACY_TABLES.read_text().split()
+    return _presence.exists(LEGACY_TABLES) and "filter" in LEGACY_TABLES.read_text().split()
 
 
 async def _let_through_legacy(bridge: str, run: Run) -> bool:

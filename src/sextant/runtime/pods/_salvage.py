@@ -23,6 +23,7 @@ from sextant.cri._salvage import (
     module_of,
     request_name_of,
 )
+from sextant.foundation import _presence
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import Entry, tree_usage, walk
 from sextant.runtime.errors import FailedPreconditionError
@@ -48,7 +49,7 @@ class Salvage:
             logger.warning("the files of removed containers cannot be asked for: %s", error)
 
     def is_asked_for(self, container: Container) -> bool:
-        return self._knows_layers and (self._place(container) / REQUEST).exists()
+        return self._knows_layers and _presence.exists(self._place(container) / REQUEST)
 
     def wanted_layers(self) -> list[str]:
         """Return the keys of the layers that are asked for, while the runtime does not run."""

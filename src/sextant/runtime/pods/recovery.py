@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant.cri.annotations import NEEDS_HOOKS
+from sextant.foundation import _presence
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.errors import CRIError
 from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, PINNED_OWNER, Snapshotter
@@ -55,7 +56,11 @@ async def recover(
     await network.start()
     for container in list(state.containers.values()):
         is_half_made = container.state == CREATED and not container.cgroups_path
-        if is_half_made or container.sandbox_id not in state.sandboxes or not state.directory(container).exists():
+        if (
+            is_half_made
+            or container.sandbox_id not in state.sandboxes
+            or not _presence.exists(state.directory(container))
+        ):
             with _best_effort(f"container {container.id}"):
                 await containers.remove(container)
     for handler in containers.handlers.values():

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from sextant.cri.sysctls import dotted, path_of
+from sextant.foundation import _presence
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.extras import how_to_install, is_installed
@@ -308,7 +309,7 @@ def _write_files(directory: Path, sandbox: Sandbox) -> None:
         _write(directory / "hosts", "\n".join(lines) + "\n")
     else:
         _write(directory / "hostname", socket.gethostname() + "\n")
-        if (hosts := Path("/etc/hosts")).exists():
+        if _presence.exists(hosts := Path("/etc/hosts")):
             _write(directory / "hosts", hosts.read_text(errors="replace"))
     dns = sandbox.config.get("dnsConfig") or {}
     lines = []
@@ -320,7 +321,7 @@ def _write_files(directory: Path, sandbox: Sandbox) -> None:
     host = Path("/etc/resolv.conf")
     if lines:
         _write(directory / "resolv.conf", "\n".join(lines) + "\n")
-    elif host.exists():
+    elif _presence.exists(host):
         _write(directory / "resolv.conf", host.read_text())
 
 

@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.pods._owners import maps_for_pod
@@ -92,7 +93,7 @@ class IDMappedMounts:
 
     def _make_directory(self, container: str) -> Path:
         for directory in (self._directory.parent, self._directory):
-            if not directory.exists():
+            if not _presence.exists(directory):
                 directory.mkdir(parents=True, exist_ok=True)
                 directory.chmod(0o711)
         (self._directory / container).mkdir(mode=0o700, exist_ok=True)

@@ -5,6 +5,7 @@ import stat
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.privileges import is_in_user_namespace
@@ -31,13 +32,13 @@ def fill_volume(volume: Path, rootfs: Path, path: str) -> None:
     moved in. A move that a crash has cut short is completed by the next call.
     """
     partial, complete = (volume.with_name(f".{volume.name}.{stage}") for stage in ("filling", "filled"))
-    if not complete.exists():
+    if not _presence.exists(complete):
         if any(volume.iterdir()):
             return
         if is_in_user_namespace() and trees.read_record(volume) is None:
             trees.write_record(volume, trees.Record(ROOT))  # no earlier release has written there
         source = resolve_in_root(rootfs, path)
-        if source is None or not source.is_dir():
+        if source is None or not _presence.is_dir(source):
             return
         if partial.exists():
             remove_tree(partial)

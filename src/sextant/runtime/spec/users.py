@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.unpack.inroot import open_in_root
 
@@ -31,7 +32,7 @@ def read_database(rootfs: Path, name: str) -> list[list[str]]:
         os.close(root)
     try:
         found = Path(f"/proc/self/fd/{descriptor}")
-        if not found.is_file():  # a device in an image is one of this machine
+        if not _presence.is_file(found):  # a device in an image is one of this machine
             raise InvalidArgumentError(f"/etc/{name} of the image is not a regular file")
         with found.open("rb") as file:
             text = file.read(_MAX_BYTES).decode(errors="replace")

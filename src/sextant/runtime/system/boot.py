@@ -3,6 +3,7 @@
 import logging
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -13,12 +14,12 @@ logger = logging.getLogger("sextant.runtime")
 def has_rebooted(root: Path) -> bool:
     """Whether the boot id recorded in the directory ``root`` is that of an earlier boot; False if none is recorded."""
     recorded = root / "boot-id"
-    return recorded.exists() and recorded.read_bytes() != BOOT_ID.read_bytes()
+    return _presence.exists(recorded) and recorded.read_bytes() != BOOT_ID.read_bytes()
 
 
 def record_boot(root: Path) -> None:
     """Record the current boot id in ``root``, so that ``has_rebooted`` can detect a later reboot."""
-    if (root / "boot-id").exists() and not has_rebooted(root):
+    if _presence.exists(root / "boot-id") and not has_rebooted(root):
         return
     try:
         write_atomic(root / "boot-id", BOOT_ID.read_bytes())

@@ -11,6 +11,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation import _presence
 from sextant.foundation.files import write_atomic
 from sextant.runtime.errors import InternalError
 
@@ -19,7 +20,7 @@ logger = logging.getLogger("sextant.runtime.records")
 
 def read_records(directory: Path) -> Iterator[dict[str, Any]]:
     """Yield the intact records of a store that another process may be changing, without touching it."""
-    for path in sorted(directory.glob("*.json")):
+    for path in _presence.entries(directory, "*.json"):
         try:
             document = orjson.loads(path.read_bytes())
         except FileNotFoundError, orjson.JSONDecodeError:
@@ -39,7 +40,7 @@ class RecordStore:
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def load(self) -> Iterator[tuple[str, dict[str, Any]]]:
-        for path in sorted(self.directory.glob("*.json")):
+        for path in _presence.entries(self.directory, "*.json"):
             try:
                 document = orjson.loads(path.read_bytes())
             except orjson.JSONDecodeError as problem:
