@@ -84,10 +84,13 @@ def test_only_what_is_listed_is_allowed(tmp_path):
 @pytest.mark.parametrize("is_unconfined", [False, True])
 def test_the_profile_for_shared_folders_refuses_the_set_user_id_bit(tmp_path, is_unconfined):
     create = """perl -e 'sysopen F, "created", 0101, 04755'"""
-    spec = container_spec(tmp_path, f"{create}; touch file; chmod 755 file; chmod u+s file || stat -c %a *")
+    by_openat2 = """perl -e 'syscall 437, -100, $name = "opened", $how = pack("Q3", 0101, 04755, 0), 24'"""
+    spec = container_spec(
+        tmp_path, f"{create}; {by_openat2}; touch file; chmod 755 file; chmod u+s file || stat -c %a *"
+    )
     if is_unconfined:
         del spec["linux"]["seccomp"]
-    shared_folders.restrict(spec, has_seccomp=True)
+    shared_folders.restrict(spec, has_seccomp=True, runtime_version="")
     assert output_of(tmp_path, spec) == ["755"]
 
 

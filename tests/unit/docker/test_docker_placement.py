@@ -110,5 +110,5 @@ def test_a_swapping_map_has_each_id_once_on_both_sides_and_fits_the_kernel():
 @pytest.mark.parametrize(("version", "is_hidden"), [("1.1.5+ds1", True), ("1.3.3-0ubuntu1", False), ("1.3.4", True)])
 def test_openat2_is_left_to_a_runc_that_needs_it(version, is_hidden):
     spec = {"process": {"capabilities": {"bounding": []}}, "linux": {}}
-    restrict(spec, has_seccomp=True, stores_root=True, runtime_version=version)
+    restrict(spec, has_seccomp=True, runtime_version=version)
     assert any("openat2" in rule["names"] for rule in spec["linux"]["seccomp"]["syscalls"]) == is_hidden

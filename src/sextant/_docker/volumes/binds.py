@@ -89,7 +89,6 @@ class Binds:
             shared_folders.restrict(
                 spec,
                 has_seccomp=self._clamps.has_seccomp,
-                stores_root=not self._clamps.is_rootless,
                 runtime_version=self._daemon.context.findings.runc_version,
             )
         for mount in shared:

@@ -201,6 +201,7 @@ async def _pods(_: JSONObject, deps: Deps) -> Pods:
         state_dir=config.state_dir,
         cdi_dirs=config.cdi_dirs,
         ignores_image_volumes=config.ignores_image_volumes,
+        runc_version=context.findings.runc_version,
     )
     containers.run_in(context.host)
     context.host.spawn(sandboxes.resume_stopped_monitors(), name="monitors")

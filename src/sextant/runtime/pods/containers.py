@@ -81,6 +81,7 @@ class ContainerService:
         state_dir: Path = STATE_DIR,
         cdi_dirs: Sequence[Path] = (),
         ignores_image_volumes: bool = False,
+        runc_version: str = "",
     ) -> None:
         self._state = state
         self._sandboxes = sandboxes
@@ -96,6 +97,7 @@ class ContainerService:
         self.docker_sockets = DockerSockets(state)
         self._cdi_dirs = cdi_dirs
         self._ignores_image_volumes = ignores_image_volumes
+        self._runc_version = runc_version
         self._cgroups = cgroups
         self._clamps = clamps
         self._default_parent = default_cgroup_parent
@@ -261,7 +263,7 @@ class ContainerService:
         owners = orjson.loads(annotations.get(SHARED_MOUNTS) or "{}")
         writes = any(mount["destination"] in owners and "rw" in mount["options"] for mount in spec["mounts"])
         if writes and annotations.get(UNRESTRICTED_MOUNTS) != "true":
-            shared_folders.restrict(spec, has_seccomp=self._clamps.has_seccomp)
+            shared_folders.restrict(spec, has_seccomp=self._clamps.has_seccomp, runtime_version=self._runc_version)
         # Without root no mount can be idmapped, and the container gets a kept user instead.
         if owners and not (self._clamps.is_rootless or id_maps(sandbox.config)):
             await asyncio.to_thread(self.user_mounts.share, container.id, spec, owners)

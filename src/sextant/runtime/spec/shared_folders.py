@@ -2,8 +2,7 @@
 
 The owner appears as the container's user. Every other id of the container is stored as one that no account of the
 machine has. The container can make neither device nodes nor files with capabilities. The usual calls that set the
-set-user-ID bit fail too. No filter sees the mode that is passed to openat2 or io_uring, so these calls are hidden where
-such a file would be root's.
+set-user-ID bit fail too. No filter sees the mode that is passed to openat2 or io_uring, so these calls are hidden.
 """
 
 import errno
@@ -41,12 +40,9 @@ def _unfiltered_calls(runtime_version: str) -> list[str]:
     return ["io_uring_setup"] if _RUNC_NEEDS_OPENAT2.match(runtime_version) else ["io_uring_setup", "openat2"]
 
 
-def restrict(spec: JSONObject, *, has_seccomp: bool, stores_root: bool = False, runtime_version: str = "") -> None:
-    """Change an OCI spec to keep its container from leaving files that give privileges to whoever opens them.
-
-    ``stores_root`` says that the container's root writes files as the machine's.
-    """
-    hidden = _unfiltered_calls(runtime_version) if stores_root else []
+def restrict(spec: JSONObject, *, has_seccomp: bool, runtime_version: str) -> None:
+    """Change an OCI spec to keep its container from leaving files that give privileges to whoever opens them."""
+    hidden = _unfiltered_calls(runtime_version)
     absences = [{"names": [call], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS} for call in hidden]
     process = spec["process"]
     default = seccomp.default_profile(process["capabilities"]["bounding"])
