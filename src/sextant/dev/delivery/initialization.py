@@ -75,7 +75,7 @@ class Options:
     trust: Trust = field(default_factory=Trust)
     tokens: Tokens = field(default_factory=Tokens)
     refreshes_bases: bool = False
-    require_tests: bool = False
+    require_tests: bool = True
     flags_to_save: Mapping[str, str] | None = None
 
 
@@ -175,8 +175,8 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
     if is_new and stages.untested_because:
         obstacle = f"the pipeline cannot run the project's tests ({stages.untested_because})"
         if options.require_tests:
-            raise DevError(obstacle)
-        say(f"warning: {obstacle}, so it signs and deploys untested commits: --require-tests refuses that")
+            raise DevError(f"{obstacle}: add --allow-untested to sign and deploy untested commits")
+        say(f"warning: {obstacle}, so it signs and deploys untested commits")
     if ".gitmodules" in repository.files:
         stages.notes.append("the task fetch does not check submodules out")
     if not is_new:

@@ -121,7 +121,11 @@ def catalogue(image: str) -> None:
     callback=_read_token,
     help="A token that may set commit statuses.",
 )
-@click.option("--require-tests", is_flag=True, help="Refuse a project whose tests the steps cannot run.")
+@click.option(
+    "--require-tests/--allow-untested",
+    default=True,
+    help="Refuse a project whose tests the steps cannot run, or sign and deploy its commits untested.",
+)
 @click.option("--refresh-bases", "refreshes_bases", is_flag=True, help="Pull the Dockerfile's base images anew.")
 @click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
 @click.option("--reuse-flags", is_flag=True, help="Use the saved flags with --force too.")
