@@ -118,7 +118,7 @@ def project(engine):
 
 def test_a_former_port_answers_until_a_container_asks_for_it(project, engine):
     is_rootless = engine.cluster.root.owner() == USER
-    web = project.start("web", 80, 3000, Ports={"Former": {"3000/tcp": 8081}})
+    web = project.start("web", 80, 3000, Ports={"Former": {"3000/tcp": 8081}, "AnyPort": True})
     assert project.ports(web) == [8080 if is_rootless else 80, 3000]
     assert ("at port 8080 in place of 80: permission denied" in project.notes(web)) == is_rootless
     assert {project.ask(port) for port in (*project.ports(web), 8080, 8081)} == {"web"}
@@ -132,7 +132,7 @@ def test_a_taken_port_moves_and_another_address_needs_consent(project):
     with project.socket() as taken:
         taken.bind(("127.0.0.1", 5432))
         taken.listen()
-        db = project.start("db", 5432, 6443, 3001, host_ip="0.0.0.0")
+        db = project.start("db", 5432, 6443, 3001, host_ip="0.0.0.0", Ports={"AnyPort": True})
     assert (project.ports(db), project.ask(25432)) == ([25432, 26443, 3001], "db")
     assert "in place of 5432: address already in use" in project.notes(db)
     assert project.settings(db)["Sextant"]["InUse"] == ["5432/tcp"]
@@ -143,7 +143,7 @@ def test_a_taken_port_moves_and_another_address_needs_consent(project):
 
 def test_the_port_policy_applies_to_a_project(project):
     project.apply("ConfigMap", "sextant-ports", namespace="kube-system", data={"namespaces": "other"})
-    web = project.start("web", 3000)
+    web = project.start("web", 3000, Ports={"AnyPort": True})
     project.sextant("delete", "configmap", "sextant-ports", "-n", "kube-system")
     assert (project.ports(web), project.ask(3000)) == ([], "")
     assert "may not publish ports" in project.notes(web)

@@ -51,7 +51,10 @@ class Context:
 
         settings = self.settings
         return trust_at_terminal(
-            settings.allowed_paths, approves_all=settings.approves_all, is_strict=settings.is_strict
+            allowed_paths=settings.allowed_paths,
+            approves_all=settings.approves_all,
+            is_strict=settings.is_strict,
+            yes_flag="--yes, as in 'sextant compose --yes up'",
         )
 
     def is_set(self, variable: str) -> bool:

@@ -42,7 +42,7 @@ class Creation:
     scale: Annotated[
         tuple[str, ...], Flag("--scale", "Run this many replicas; repeatable.", "SERVICE=NUMBER", needs_file=True)
     ] = ()
-    yes: Annotated[bool, Flag("-y --yes", "Do not ask about a volume whose definition has changed, and keep it.")] = (
+    yes: Annotated[bool, Flag("-y --yes", "Approve privileges, and keep a volume whose definition has changed.")] = (
         False
     )
     services: Services = ()

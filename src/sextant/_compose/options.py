@@ -76,4 +76,7 @@ def _part(whole: Translation, names: set[str]) -> Translation:
     deferred = {name: one for name, one in whole.deferred.items() if name in names | volumes_from}
     built = {whole.deferred[meta.name(obj)].source for obj in chosen}
     sources = [source for source in whole.sources if source.name in built]
-    return replace(whole, sources=sources, objects=list(filter(is_needed, whole.objects)), deferred=deferred)
+    unmet = [one for one in whole.unmet if resource_name(one.service) in names]
+    networks = {name: external for name, external in whole.external_networks.items() if name in names}
+    objects = list(filter(is_needed, whole.objects))
+    return replace(whole, sources=sources, objects=objects, deferred=deferred, unmet=unmet, external_networks=networks)

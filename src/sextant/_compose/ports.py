@@ -19,7 +19,11 @@ _FORMAT_VERSION = 1
 def extension(data_directory: Path, namespace: str, project: str, service: str) -> dict[str, Any]:
     """Return the extension's ``Ports`` for a service, which is given by the name of its Kubernetes objects."""
     former = _read(_file(data_directory, namespace, project)).get(service, {})
-    return {"UsesHostIps": os.environ.get(ADDRESSES_VARIABLE) == "1", "Former": former}
+    return {"UsesHostIps": uses_host_ips(), "Former": former}
+
+
+def uses_host_ips() -> bool:
+    return os.environ.get(ADDRESSES_VARIABLE) == "1"
 
 
 def remember(data_directory: Path, namespace: str, project: str, services: Iterable[dict[str, Any]]) -> None:

@@ -73,7 +73,10 @@ class Settings:
         ),
     ] = ()
     approves_all: Annotated[bool, Flag("-y --yes", "Apply objects that need approval without asking.")] = False
-    is_strict: Annotated[bool, Flag("--strict", "Refuse objects that need approval and lack it.")] = False
+    is_strict: Annotated[bool, Flag("--strict", "Let containers write the project's folder only with an approval.")] = (
+        False
+    )
+    any_port: Annotated[bool, Flag("--any-port", "Take a free port for a published one that cannot be had.")] = False
     no_install: Annotated[
         bool, Flag("--no-install", "Do not get missing programs, such as runc and buildah, with apt-get.")
     ] = False

@@ -12,6 +12,14 @@ class DevError(SextantError):
     """The project cannot be read, deployed or started. The text may have several lines, and is shown as it is."""
 
 
+def missing_network(name: str) -> DevError:
+    return DevError(
+        f"network {name} declared as external, but could not be found\n"
+        f"Start the project that defines it, or run 'docker network create {name}'. "
+        f"With 'name: {name}' in place of 'external', the project creates it"
+    )
+
+
 class ComposeWarning(str):  # noqa: SLOT000 - a subclass of str cannot have slots
     """The text of a warning about a Compose project, with fields for the code that chooses which warnings to show.
 

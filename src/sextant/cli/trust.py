@@ -24,7 +24,7 @@ _OPTIONS = (
         "--strict",
         "is_strict",
         is_flag=True,
-        help="Refuse objects that need approval and lack it, and build code that cannot be sandboxed.",
+        help="Refuse build code that cannot be sandboxed, and write the project's folder only with an approval.",
     ),
 )
 

@@ -104,7 +104,9 @@ async def start_service(client: RestClient, service: ProjectService) -> None:
     resource = WORKLOAD_TYPES[workload["kind"]]
     if DEPENDS_ON_ANNOTATION in meta.annotations(workload) and (in_use := await regain_ports(client, workload)):
         port, _ = min(in_use)
-        raise ServiceControlError(f"Bind for 127.0.0.1:{port} failed: port is already allocated; 'up' takes another")
+        raise ServiceControlError(
+            f"Bind for 127.0.0.1:{port} failed: port is already allocated; '--any-port up' takes another"
+        )
     if service.is_only_created:
         patch = {"spec": {HOLDING_FIELDS[resource.kind]: None}}
         await client.patch(resource, meta.name(workload), patch, meta.namespace(workload))

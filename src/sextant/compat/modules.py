@@ -197,7 +197,6 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.dev._chart_objects": "sextant._project.manifests.chart_objects",
     "sextant.dev._charts": "sextant._project.deploying.charts",
     "sextant.dev._credentials": "sextant._project.sources.credentials",
-    "sextant.dev._earlier_pods": "sextant._project.deploying.earlier_pods",
     "sextant.dev._external_claims": "sextant._project.pipeline.external_claims",
     "sextant.dev._hibernation": "sextant._project.deploying.hibernation",
     "sextant.dev._job_files": "sextant._project.deploying.job_files",

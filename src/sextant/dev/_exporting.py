@@ -14,6 +14,7 @@ from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.sources.project import BuildKind, Source
 from sextant._project.sources.python_project import PORT, PythonProject
 from sextant._project.workloads.completion import complete, restart_notes
+from sextant._project.workloads.requirements import require_demands
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.recipe import load_recipe
 
@@ -26,6 +27,7 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
     The ``project`` must have been read for another cluster than the local one. With a ``registry``, the built images
     are named in it.
     """
+    require_demands(project.contents.compose, project.objects)
     objects, notes = copy.deepcopy(project.objects), [*project.warnings, *project.contents.compose.notes]
     own = set(map(workloads.describe, objects))
     for source in (source for source in project.sources if not workloads.users_of(source.name, project.objects)):

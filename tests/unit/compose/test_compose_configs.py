@@ -22,7 +22,7 @@ from sextant._docker.networks.network import NetworkRequest, new_network
 from sextant._project.errors import DevError
 from sextant._project.trust.approval import Trust
 from sextant._project.workloads.completion import complete
-from sextant._project.workloads.required_mounts import require_mounts
+from sextant._project.workloads.requirements import require_demands
 from sextant._project.workloads.translation import translate_model
 
 SERVER = "https://127.0.0.1:6443"
@@ -338,7 +338,7 @@ def test_an_unchanged_up_imports_nothing_slow():
 def test_a_workload_does_not_run_without_its_isolation(project, text):
     translation = translate_model(project.define(text, "  b: {image: vpn, cap_add: [NET_ADMIN]}").model)
     with pytest.raises(DevError, match="service a is not started, as it would lack the isolation"):
-        require_mounts(translation, translation.objects)
+        require_demands(translation, translation.objects)
 
 
 def test_a_workload_keeps_to_its_internal_network_and_needs_no_token(project):

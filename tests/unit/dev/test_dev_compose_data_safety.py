@@ -13,7 +13,7 @@ from sextant._project.errors import DevError
 from sextant._project.records import Record
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sync import supervisor
-from sextant._project.workloads.required_mounts import require_mounts, require_mounts_of_existing
+from sextant._project.workloads.requirements import require_demands, require_mounts_of_existing
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
 project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox
@@ -30,7 +30,7 @@ volumes:
 
 def check(project, keys, **options):
     project.read(f"a: {{image: x, {keys}}}", VOLUMES, **options)
-    require_mounts(project.translation, project.objects)
+    require_demands(project.translation, project.objects)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_a_missing_mount_is_refused_if_it_is_writable_and_the_cluster_local(proj
     (project.root / "link").symlink_to("../outside")
     with pytest.raises(DevError, match=f"service a: .*{advice}"):
         check(project, keys)
-    require_mounts(project.translation, [project["service/a"]])  # a manifest has replaced the workload
+    require_demands(project.translation, [project["service/a"]])  # a manifest has replaced the workload
     check(project, keys.replace(":rw", ":ro").replace("false", "true"))
     check(project, keys, is_local=False)
     assert project.warnings

@@ -27,6 +27,7 @@ def _common_options(session: Session) -> dict[str, Any]:
         "trust": session.trust,
         "may_install": not session.settings.no_install,
         "may_sync": False,
+        "any_port": session.settings.any_port,
     }
 
 

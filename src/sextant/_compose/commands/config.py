@@ -164,7 +164,14 @@ def _hashes(definition: Definition, services: list[str], settings: Settings) -> 
         definition.require_complete([service])
     layout = Layout(settings.data_dir)
     name, namespace = find_place(project_containers(layout), definition) or (resource_name(definition.name), "default")
-    place = Place(name, namespace, layout.root, is_rootless=not is_root(), is_strict=settings.is_strict)
+    place = Place(
+        name,
+        namespace,
+        layout.root,
+        is_rootless=not is_root(),
+        is_strict=settings.is_strict,
+        any_port=settings.any_port,
+    )
     return _lines(f"{key} {plan.hash}" for key, plan in plan_project(definition, place, services).services.items())
 
 

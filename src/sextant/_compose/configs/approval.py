@@ -1,7 +1,6 @@
 """Gets the user's approval of what a plan's services want beyond their project.
 
-A yes holds for a service's present definition. One that was given for its workload, by ``dev`` or up to 0.3.0, counts
-for what that workload had.
+A yes holds for a service's present definition.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -11,17 +10,15 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from sextant._compose import labels
-from sextant._compose.configs.planning import plan_project
-from sextant._compose.configs.plans import Privilege, ProjectPlan, ServicePlan, Unasked
+from sextant._compose.configs.plans import Privilege, ProjectPlan, ServicePlan
 from sextant._compose.engine.client import Engine, ignoring
 from sextant._project.containers.mount_rules import create_folder
 from sextant._project.errors import DevError
-from sextant.api._project_names import resource_name
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.spec._restricted_capabilities import may_need_more
 
 if TYPE_CHECKING:  # they take longer to load than a container takes to start
-    from sextant._project.trust.approval import Approver, Trust
+    from sextant._project.trust.approval import Trust
     from sextant._project.trust.review import Concern
 
 
@@ -47,13 +44,13 @@ def approve(
     progress: Callable[[str], None],
     *,
     owners: Mapping[str, str],
-) -> ProjectPlan:
-    """Return the plan from which the services ``keys`` may be created. It lacks the privileges that are withheld.
+) -> None:
+    """Get the approvals without which the services ``keys`` cannot be created.
 
     ``owners`` says, by claim, whose data an external volume is, if not the project's.
 
     Raises:
-        DevError: a service cannot run without an approval that it does not get.
+        DevError: one is not given.
 
     """
     import asyncio
@@ -63,26 +60,12 @@ def approve(
 
     place, keys = plan.place, [key for key in keys if key in plan.services]
     approver = Approver(trust, plan.definition.directory, f"{server} {place.namespace}", place.data_directory, progress)
-    answers: dict[Privilege, bool] = {}
-    # Leaving out one privilege can bring up another: sysctls apply only without the machine's network.
-    while optional := _unanswered(plan, keys, answers):
-        is_granted = asyncio.run(approver.grants(_concern(plan.services[optional[0].service], optional)))
-        answers |= dict.fromkeys(optional, is_granted)
-        if not is_granted:
-            plan = plan_project(plan.definition, place, plan.services, [one for one in answers if not answers[one]])
     services = [plan.services[key] for key in keys]
     concerns = []
     for service in services:
         _refuse_disguised_host_network(service, plan, engine)
-        if required := [one for one in service.privileges if one.unasked is Unasked.GRANTED]:
-            concern = _concern(service, required)
-            if trust.approves_all or approver.has_approved(concern) or not _was_workload_approved(service, approver):
-                concerns.append(concern)
-            elif any(service.hooks.values()):  # a workload has none, so its approval does not cover them
-                if trust.is_strict:
-                    service.hooks = {}
-                else:
-                    concerns.append(concern)
+        if service.privileges:
+            concerns.append(_concern(service, service.privileges))
         if foreign := list(_foreign_volumes(service, engine, owners)):
             concerns.append(_concern(service, foreign))
     asyncio.run(approver.decide(concerns))
@@ -93,16 +76,6 @@ def approve(
             progress(f"warning: {warning}")
     for service in services:
         _admit(service)
-    return plan
-
-
-def _unanswered(plan: ProjectPlan, keys: Collection[str], answered: Collection[Privilege]) -> list[Privilege]:
-    """Return the next service's privileges that it can run without."""
-    for key in keys:
-        optional = (one for one in plan.services[key].privileges if one.unasked is Unasked.LEFT_OUT)
-        if unanswered := [one for one in optional if one not in answered]:
-            return unanswered
-    return []
 
 
 def _is_hindered_by_mount(service: ServicePlan) -> bool:
@@ -132,26 +105,6 @@ def _concern(service: ServicePlan, privileges: list[Privilege]) -> "Concern":
     return Concern(subject, f"asks for more than its project: {', '.join(wanted)}", needs_approval=True)
 
 
-def _was_workload_approved(service: ServicePlan, approver: "Approver") -> bool:
-    definition, place = service.definition, service.place
-    if not (place.data_directory / "approvals").exists():
-        return False
-    from sextant._compose.options import ServiceOptions
-    from sextant._project.trust.review import Concern
-    from sextant._project.workloads.completion import for_review
-
-    options = ServiceOptions(
-        directory=definition.directory, name=place.project, define=lambda: definition, services=[service.key]
-    )
-    try:
-        translation = options.contents().compose
-    except DevError:  # it cannot have run as a workload
-        return False
-    own = [obj for obj in translation.objects if obj["metadata"]["name"] == resource_name(service.key)]
-    reviewed = for_review(translation, own, (place.data_directory, Path.home() / ".ssh"), is_strict=place.is_strict)
-    return any(approver.has_approved(Concern(obj, "")) for obj in reviewed)
-
-
 def _foreign_volumes(service: ServicePlan, engine: Engine, owners: Mapping[str, str]) -> Iterator[Privilege]:
     """Yield the service's volumes that are a folder of the machine, a Docker client's, or another project's."""
     for volume in service.volumes.values():
@@ -165,9 +118,9 @@ def _foreign_volumes(service: ServicePlan, engine: Engine, owners: Mapping[str, 
         if found and not found.get("Sextant") and (volume.is_external or not is_of_compose):
             owner = "a Docker client"
         if "bind" in options.get("o", ""):
-            yield Privilege(service.key, "volumes", options["device"], Unasked.GRANTED)
+            yield Privilege(service.key, "volumes", options["device"])
         elif owner:
-            yield Privilege(service.key, "volumes", f"{volume.name} of {owner}", Unasked.GRANTED)
+            yield Privilege(service.key, "volumes", f"{volume.name} of {owner}")
 
 
 def _refuse_disguised_host_network(service: ServicePlan, plan: ProjectPlan, engine: Engine) -> None:

@@ -1,37 +1,43 @@
 """A service while it is planned.
 
 Its plan begins with every field of Docker's model, so a field that no step knows reaches the engine as it is. A step
-takes out the fields that it must check, and puts back what may stay. It leaves a setting out with a warning (``drop``),
-notes that it needs an approval (``asks``), or stops the service (``fail``).
+takes out the fields that it must check, and puts back what may stay. It leaves a hint out with a warning (``ignore``),
+notes a demand that cannot be met (``refuse``) or needs an approval (``ask``), or finds the file invalid (``fail``).
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NoReturn
 
-from sextant._compose.configs.plans import Dropped, Privilege, ServicePlan, Unasked
+from sextant._compose.configs.plans import Dropped, Privilege, ServicePlan
+from sextant._project.containers.demands import Unmet
 from sextant._project.containers.model import translate_service
 from sextant._project.errors import DevError
 
 
+def setting(key: str, value: object) -> str:
+    """Name a setting. Lists and mappings are not shown, as they may hold passwords."""
+    return key if isinstance(value, bool | list | dict) else f"{key} {value}".rstrip()
+
+
 def ignored(key: str, value: object, reason: str) -> Dropped:
-    """Describe a setting that is left out. Lists and mappings are not shown, as they may hold passwords."""
-    text = "" if isinstance(value, bool | list | dict) else str(value)
-    return Dropped(key, text, f"ignoring {key} {text}".rstrip() + f": {reason}")
+    """Describe a hint that is left out."""
+    named = setting(key, value)
+    return Dropped(key, named.removeprefix(key).lstrip(), f"ignoring {named}: {reason}")
 
 
 class Draft:
     """Fills a ``plan``. ``other`` returns the finished draft of a service that this one depends on."""
 
-    def __init__(self, plan: ServicePlan, withheld: Collection[Privilege], other: Callable[[str], "Draft"]) -> None:
-        self.plan, self.other, self._withheld = plan, other, withheld
+    def __init__(self, plan: ServicePlan, other: Callable[[str], "Draft"]) -> None:
+        self.plan, self.other = plan, other
         self.model = translate_service(plan.definition.services.get(plan.key, {}))
         """What the service asks for. Unlike the plan, it does not change."""
         self.config = plan.config = dict(self.model.get("Config", {}))
         self.host_config = plan.host_config = dict(self.model.get("HostConfig", {}))
         self.document, self.boundary = plan.definition.model.document, plan.definition.boundary
-        self.missing_mounts: list[str] = []
+        self.unmet: list[Unmet] = []
         self.file_digests: list[str] = []
         """Those of the secrets and configs that are bind mounts. An editor's new file reaches no running container."""
 
@@ -58,23 +64,23 @@ class Draft:
     def warn(self, key: str, value: str, text: str) -> None:
         self.plan.dropped.append(Dropped(key, value, text))
 
-    def drop(self, key: str, value: object, reason: str) -> None:
+    def ignore(self, key: str, value: object, reason: str) -> None:
         self.plan.dropped.append(ignored(key, value, reason))
+
+    def refuse(self, key: str, value: object, reason: str) -> None:
+        self.lack(key, f"{setting(key, value)}: {reason}")
+
+    def lack(self, key: str, problem: str) -> None:
+        """Like ``refuse``, with the whole text."""
+        self.unmet.append(Unmet(self.plan.key, key, problem))
 
     def fail(self, problem: str) -> NoReturn:
         raise DevError(f"service {self.plan.key}: {problem}")
 
-    def asks(self, key: str, value: str = "", unasked: Unasked = Unasked.LEFT_OUT) -> bool:
-        """Note a setting that needs approval, and return whether it stays in the plan."""
-        if self.model.get("HostConfig.Privileged"):  # that approval covers all others
-            unasked = Unasked.GRANTED
-        privilege = Privilege(self.plan.key, key, value, unasked)
-        if privilege in self._withheld:
-            self.drop(key, value, "it needs an approval, at a terminal without --strict or by 'compose --yes'")
-            return False
-        if privilege not in self.plan.privileges:
+    def ask(self, key: str, value: str = "") -> None:
+        """Note a setting that needs approval."""
+        if (privilege := Privilege(self.plan.key, key, value)) not in self.plan.privileges:
             self.plan.privileges.append(privilege)
-        return True
 
     def refer(self, text: str) -> tuple[str, str]:
         """Split ``service:KEY`` or ``container:NAME``. A dependency's container counts as its service."""

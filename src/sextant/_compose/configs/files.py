@@ -18,7 +18,8 @@ from sextant._project.containers.model import FILE_FIELDS, Fields, file_target
 from sextant._project.sources.boundary import OutsideProjectError
 from sextant.foundation.jsonio import JSONObject
 
-IGNORED = ("driver", "driver_opts", "labels", "template_driver")
+_HINTS = ("driver_opts", "labels")
+_PROVIDERS = ("driver", "template_driver")
 
 
 def plan_files(draft: Draft) -> None:
@@ -29,12 +30,14 @@ def plan_files(draft: Draft) -> None:
     for target, (kind, file) in by_target.items():
         key = file.get("Name")
         definition = draft.document[kind][key]
-        for name in filter(definition.get, IGNORED):
-            draft.drop(f"{kind}.{key}.{name}", "", "only Swarm reads it")
+        for name in filter(definition.get, _HINTS):
+            draft.ignore(f"{kind}.{key}.{name}", "", "only Swarm reads it")
+        for name in filter(definition.get, _PROVIDERS):
+            draft.refuse(f"{kind}.{key}.{name}", "", "only Swarm has it")
         if "external" in definition:
-            draft.warn(kind, target, f"ignoring the {kind[:-1]} {key}, which is external")
+            draft.lack(kind, f"the {kind[:-1]} {key}: only Swarm has external ones, so give it a file")
         elif is_mounted(draft, target):
-            draft.warn(kind, target, f"ignoring the {kind[:-1]} {key}, as another mount is at {target}")
+            draft.lack(kind, f"the {kind[:-1]} {key}: another mount is at {target}")
         elif "file" in definition:
             _plan_file(draft, kind, file, Path(definition["file"]), target)
         else:
@@ -56,12 +59,12 @@ def _plan_file(draft: Draft, kind: str, file: Fields, path: Path, target: str) -
     try:
         path = draft.boundary.check(path, "the path").resolve()
     except OutsideProjectError as error:
-        draft.warn(kind, target, f"ignoring the {kind[:-1]} {file.get('Name')}: {error}")
+        draft.lack(kind, f"the {kind[:-1]} {file.get('Name')}: {error}")
         return
     own_keys = [*file.keys_of("GID"), *file.keys_of("Mode"), *file.keys_of("UID")]
     if path.is_dir():
         for key in own_keys:
-            draft.drop(f"{kind}.{key}", file.entry[key], f"{path} is a folder")
+            draft.refuse(f"{kind}.{key}", file.entry[key], f"{path} is a folder")
         plan_bind(draft, {"Type": "bind", "Source": str(path), "Target": target, "ReadOnly": True})
         return
     content = rules.read_mounted_file(path, draft.boundary)

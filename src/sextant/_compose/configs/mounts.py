@@ -9,8 +9,8 @@ from pathlib import Path
 
 from sextant._compose import labels
 from sextant._compose.configs.compose_hashes import volume_hash
-from sextant._compose.configs.draft import Draft, ignored
-from sextant._compose.configs.plans import Unasked, VolumePlan, digest
+from sextant._compose.configs.draft import Draft
+from sextant._compose.configs.plans import VolumePlan, digest
 from sextant._docker.model.resources import nonzero
 from sextant._project.containers import mount_rules as rules
 from sextant._project.containers.model import lookup
@@ -29,14 +29,15 @@ def plan_mounts(draft: Draft) -> None:
     mounts = {mount.get("Target"): mount.values for mount in draft.take("HostConfig.Mounts", ())}
     for text in draft.take("HostConfig.VolumesFrom", ()):
         _plan_volumes_from(draft, text)
-    if draft.plan.entry.get("use_api_socket") and draft.asks("use_api_socket"):
+    if draft.plan.entry.get("use_api_socket"):
+        draft.ask("use_api_socket")
         mounts.pop(_SOCKET, None)
         socket = draft.plan.place.data_directory / "run/docker.sock"
         draft.append("Mounts", {"Type": "bind", "Source": str(socket), "Target": _SOCKET})
     for target, mount in mounts.items():
         kind = mount["Type"]
         if not target.startswith("/") or target == "/":
-            _leave_out(draft, mount, f"the mount at {target!r}, which must be an absolute path other than /")
+            draft.lack("volumes", f"the mount at {target!r}, which must be an absolute path other than /")
         elif kind == "volume":
             _plan_volume(draft, mount)
         elif kind == "bind":
@@ -44,7 +45,7 @@ def plan_mounts(draft: Draft) -> None:
         elif kind == "tmpfs":
             _add(draft, mount, TmpfsOptions=mount.get("TmpfsOptions", {}))
         else:
-            _leave_out(draft, mount, f"the mount at {target}, which has the type {kind}", holds_data=kind != "image")
+            draft.lack("volumes", f"the mount at {target}, which has the type {kind}")
     for target, options in draft.take("HostConfig.Tmpfs", {}).items():
         draft.host_config.setdefault("Tmpfs", {})[target] = _tmpfs_options(draft, options)
 
@@ -54,12 +55,6 @@ def is_mounted(draft: Draft, target: str) -> bool:
     declared = [mount.get("Target") for mount in draft.model.get("HostConfig.Mounts", ())]
     declared += map(posixpath.normpath, draft.model.get("HostConfig.Tmpfs", ()))
     return target in declared
-
-
-def _leave_out(draft: Draft, mount: JSONObject, problem: str, *, holds_data: bool = True) -> None:
-    draft.warn("volumes", f"{mount.get('Source', '')}:{mount['Target']}", f"ignoring {problem}")
-    if holds_data and not mount.get("ReadOnly"):
-        draft.missing_mounts.append(problem)
 
 
 def _add(draft: Draft, mount: JSONObject, source: str = "", **options: JSONObject) -> None:
@@ -80,7 +75,7 @@ def _tmpfs_options(draft: Draft, text: str) -> str:
         if re.fullmatch(_TMPFS_OPTION, option):
             kept.append(option)
         else:
-            draft.drop("tmpfs", option, "a tmpfs has no such option")
+            draft.refuse("tmpfs", option, "a tmpfs has no such option")
     return ",".join(kept)
 
 
@@ -90,26 +85,21 @@ def _plan_volumes_from(draft: Draft, text: str) -> None:
     name, _, access = text.removeprefix("container:").partition(":")
     kind, name = draft.refer(f"{kind}:{name}")
     is_writable = access != "ro"
+    draft.append("VolumesFrom", f"{kind}:{name}" if is_writable else f"{kind}:{name}:ro")
     if kind == "service":
-        of_mounts = (one for one in draft.other(name).plan.privileges if one.key.startswith(("volumes", "use_api")))
-        refused = [one for one in of_mounts if not draft.asks(one.key, one.value, one.unasked)]
-        is_allowed = not refused
+        _inherit(draft, draft.other(name))
     else:
-        is_allowed = draft.asks("volumes_from", text)
-    if is_allowed:
-        draft.append("VolumesFrom", f"{kind}:{name}" if is_writable else f"{kind}:{name}:ro")
-        if kind == "service":
-            _inherit(draft, draft.other(name), is_writable=is_writable)
-    elif is_writable:
-        draft.missing_mounts.append(f"volumes_from {text}, which reaches beyond the project and needs an approval")
+        draft.ask("volumes_from", text)
 
 
-def _inherit(draft: Draft, other: Draft, *, is_writable: bool) -> None:
+def _inherit(draft: Draft, other: Draft) -> None:
+    for privilege in other.plan.privileges:
+        if privilege.key.startswith(("volumes", "use_api")):
+            draft.ask(privilege.key, privilege.value)
     own, theirs = draft.plan.extension, other.plan.extension
     own["Mounts"] |= {path: mount for path, mount in theirs["Mounts"].items() if not is_mounted(draft, path)}
     own["SocketViews"] += [path for path in theirs["SocketViews"] if not is_mounted(draft, path)]
-    if is_writable:
-        draft.missing_mounts += other.missing_mounts
+    draft.unmet += [one for one in other.unmet if one.key == "volumes"]
 
 
 def _plan_volume(draft: Draft, mount: JSONObject) -> None:
@@ -121,8 +111,6 @@ def _plan_volume(draft: Draft, mount: JSONObject) -> None:
             source = folder / (lookup(mount, "VolumeOptions.Subpath") or "")
             plan_bind(draft, mount | {"Type": "bind", "Source": str(source)})
             return
-        if rules.is_stored_elsewhere(definition) and not mount.get("ReadOnly"):
-            draft.missing_mounts.append(rules.STORED_ELSEWHERE.format(key=key))
         draft.plan.volumes[key] = _named_volume(draft, key, definition)
     _add(draft, mount, key, **nonzero(VolumeOptions=mount.get("VolumeOptions")))
 
@@ -139,14 +127,12 @@ def plan_unused_volumes(draft: Draft, used: Collection[str]) -> dict[str, Volume
 def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
     place, name, options = draft.plan.place, entry["name"], entry.get("driver_opts", {})
     body = {"Name": name, "Labels": entry.get("labels", {})}
-    extension, dropped = place.extension, []
-    if entry.get("driver", "local") != "local":
-        dropped.append(ignored("driver", entry["driver"], "the volume is a folder of this machine"))
+    extension = place.extension
+    if entry.get("driver", "local") != "local" or (options and options.get("type") != "tmpfs"):
+        draft.lack("volumes", rules.STORED_ELSEWHERE.format(key=key))
     if options.get("type") == "tmpfs":
         body["DriverOpts"] = nonzero(type="tmpfs", device="tmpfs", o=_tmpfs_options(draft, options.get("o", "")))
     else:
-        if options:
-            dropped.append(ignored("driver_opts", options, "the volume is a folder of this machine"))
         extension |= {
             "Claim": object_name(name),
             "External": "external" in entry,
@@ -157,7 +143,7 @@ def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
     own = body["Labels"] | place.labels(draft.plan.definition)
     own |= {labels.VOLUME: key, labels.SETTINGS_HASH: config_hash, labels.CONFIG_HASH: volume_hash(entry)}
     body |= {"Labels": own | {VOLUME_ANNOTATION: name}, "Sextant": extension}
-    return VolumePlan(name, "external" in entry, body, config_hash, dropped, extension.get("Claim", ""))
+    return VolumePlan(name, "external" in entry, body, config_hash, extension.get("Claim", ""))
 
 
 def plan_bind(draft: Draft, mount: JSONObject) -> None:
@@ -173,8 +159,11 @@ def plan_bind(draft: Draft, mount: JSONObject) -> None:
     try:
         source = boundary.check(source, "the path").resolve()
     except OutsideProjectError as error:
-        subject, holds_data = rules.describe_outside(source, target)
-        _leave_out(draft, mount, f"{subject}: {error}", holds_data=holds_data)
+        subject, is_required = rules.describe_outside(source, target)
+        if is_required:
+            draft.lack("volumes", f"{subject}: {error}")
+        else:
+            draft.warn("volumes", f"{mount['Source']}:{target}", f"ignoring {subject}: {error}")
         return
     if lookup(mount, "BindOptions.CreateMountpoint") is False and not os.path.lexists(source):
         draft.fail(f"the source {source} of the bind mount at {target} does not exist")
@@ -195,15 +184,15 @@ def _ask_for_path(draft: Draft, source: Path, *, is_writable: bool) -> None:
     place, root = draft.plan.place, rules.mount_root(source, draft.boundary)
     is_project = root == draft.boundary.root
     if not is_project or draft.holds_credentials or (place.is_strict and is_writable):
-        draft.asks("volumes", str(root), Unasked.GRANTED)
+        draft.ask("volumes", str(root))
 
 
 def _bind_options(draft: Draft, mount: JSONObject) -> JSONObject:
     """Return the options that ``Binds`` cannot express."""
     options = dict(mount.get("BindOptions", {}))
     propagation = options.get("Propagation", "")
-    if propagation.endswith("shared") and not draft.asks("volumes.bind.propagation", propagation):
-        del options["Propagation"]
+    if propagation.endswith("shared"):
+        draft.ask("volumes.bind.propagation", propagation)
     if options or ":" in mount["Source"] + mount["Target"]:
         options.setdefault("CreateMountpoint", True)
     return options

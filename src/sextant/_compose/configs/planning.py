@@ -6,61 +6,54 @@ another's volumes or namespaces needs that one's draft, which is why drafts are 
 """
 
 import functools
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from sextant._compose import ports
 from sextant._compose.configs.draft import Draft
 from sextant._compose.configs.files import plan_files
 from sextant._compose.configs.mounts import plan_mounts, plan_unused_volumes
-from sextant._compose.configs.networks import plan_network, plan_networking
-from sextant._compose.configs.plans import Place, Privilege, ProjectPlan, ServicePlan, digest
+from sextant._compose.configs.networks import check_network, plan_network, plan_networking
+from sextant._compose.configs.plans import Place, ProjectPlan, ServicePlan, digest
 from sextant._compose.configs.process import plan_process
 from sextant._compose.configs.security import plan_security
 from sextant._compose.definition import Definition
-from sextant._project.containers.mount_rules import refuse_missing
+from sextant._project.containers.demands import refuse_unmet
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
 from sextant.api._claim_names import object_name
 from sextant.api._project_names import PROJECT_LABEL, resource_name
 
 
-def plan_project(
-    definition: Definition, place: Place, services: Iterable[str], withheld: Collection[Privilege] = ()
-) -> ProjectPlan:
-    """Plan ``services`` without the ``withheld`` privileges. One that has a ``provider`` is left out.
+def plan_project(definition: Definition, place: Place, services: Iterable[str]) -> ProjectPlan:
+    """Plan ``services``.
 
     Raises:
-        DevError: a service is invalid, or would lack a protection or a writable mount.
+        DevError: a service is invalid, or demands what cannot be given.
 
     """
 
     @functools.cache
     def draft_of(key: str) -> Draft:
-        draft = Draft(ServicePlan(key, definition, place), withheld, draft_of)
+        draft = Draft(ServicePlan(key, definition, place), draft_of)
         _plan_service(draft)
         return draft
 
     _require_distinct_objects(definition)
-    keys = list(services)
-    drafts = {key: draft_of(key) for key in keys if "provider" not in definition.services[key]}
-    refuse_missing(f"service {key}: {problem}" for key, draft in drafts.items() for problem in draft.missing_mounts)
+    drafts = {key: draft_of(key) for key in services}
     plans = {key: draft.plan for key, draft in drafts.items()}
     used = dict.fromkeys(key for plan in plans.values() for key in plan.networks)
     volumes = {key: volume for plan in plans.values() for key, volume in plan.volumes.items()}
+    unused = Draft(ServicePlan("*", definition, place), draft_of)
     if definition.has_all_resources:
+        for key in definition.model.document.get("networks", {}).keys() - used.keys():
+            check_network(unused, key)
         used |= dict.fromkeys(definition.model.document.get("networks", ()))
-        volumes |= plan_unused_volumes(Draft(ServicePlan("", definition, place), withheld, draft_of), volumes)
+        volumes |= plan_unused_volumes(unused, volumes)
+    refuse_unmet(one for draft in (*drafts.values(), unused) for one in draft.unmet)
     networks = {key: plan_network(definition, place, key) for key in used}
-    own = [ComposeWarning(f"service {key} is left out, as it has a provider") for key in keys if key not in plans]
-    for key, plan in plans.items():
-        own += [ComposeWarning(f"service {key}: {one.reason}", key, [one.key]) for one in plan.dropped]
-    for kind, parts in (("network", networks), ("volume", volumes)):
-        own += [ComposeWarning(f"{kind} {key}: {one.reason}") for key in parts for one in parts[key].dropped]
-    for plan in plans.values():
-        for key in plan.networks:
-            plan.dropped += [one._replace(key=f"networks.{key}.{one.key}") for one in networks[key].dropped]
-        for key in plan.volumes:
-            plan.dropped += [one._replace(key=f"volumes.{key}.{one.key}") for one in volumes[key].dropped]
+    own = [
+        ComposeWarning(f"service {key}: {one.reason}", key, [one.key]) for key in plans for one in plans[key].dropped
+    ]
     named = [warning.with_text(f"{definition.files[0].name}: {warning}") for warning in dict.fromkeys(own)]
     return ProjectPlan(definition, place, plans, networks, volumes, [*definition.model.warnings, *named])
 
@@ -77,7 +70,11 @@ def _plan_service(draft: Draft) -> None:
     place = plan.place
     published = ports.extension(place.data_directory, place.namespace, place.project, resource_name(plan.key))
     uses_host_ips = published["UsesHostIps"] and "PortBindings" in plan.host_config
-    plan.hash = digest([documents, names, plan.container_name(1), draft.file_digests, uses_host_ips])
+    hashed = [documents, names, plan.container_name(1), draft.file_digests, uses_host_ips]
+    if place.any_port and "PortBindings" in plan.host_config:
+        published["AnyPort"] = True
+        hashed.append("AnyPort")
+    plan.hash = digest(hashed)
     shared = network_labels(draft.document, plan.networks.keys() & shared_keys(draft.document, "networks"))
     plan.extension |= {"Ports": published, "PodLabels": {PROJECT_LABEL: place.project, **shared}}
 

@@ -1,9 +1,8 @@
 """What a project's containers, networks and volumes are created from."""
 
 import copy
-import enum
 import hashlib
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -30,6 +29,7 @@ class Place(NamedTuple):
     data_directory: Path
     is_rootless: bool = False
     is_strict: bool = False
+    any_port: bool = False
 
     def labels(self, definition: Definition) -> dict[str, str]:
         return {
@@ -45,20 +45,11 @@ class Place(NamedTuple):
 
 
 class Dropped(NamedTuple):
-    """A setting that is left out or changed. ``reason`` is the whole warning."""
+    """A hint that is left out, or a setting that is made safe. ``reason`` is the whole warning."""
 
     key: str
     value: str
     reason: str
-
-
-class Unasked(enum.Enum):
-    """What becomes of a privilege if nobody can be asked."""
-
-    GRANTED = enum.auto()
-    """It is granted with a warning, and ``--strict`` refuses the service."""
-    LEFT_OUT = enum.auto()
-    """The service runs without it, as it did up to 0.3.0."""
 
 
 class Privilege(NamedTuple):
@@ -67,7 +58,6 @@ class Privilege(NamedTuple):
     service: str
     key: str
     value: str
-    unasked: Unasked
 
 
 class Names(NamedTuple):
@@ -76,8 +66,6 @@ class Names(NamedTuple):
     networks: Mapping[str, str]
     volumes: Mapping[str, str]
     containers: Mapping[str, Sequence[JSONMapping]]
-    without_subnet: Collection[str] = ()
-    """The networks that could not get the subnet of their ``ipam``, and so have no fixed addresses."""
 
 
 class NetworkPlan(NamedTuple):
@@ -87,7 +75,6 @@ class NetworkPlan(NamedTuple):
     is_external: bool
     body: JSONObject
     hash: str
-    dropped: list[Dropped]
 
 
 class VolumePlan(NamedTuple):
@@ -97,7 +84,6 @@ class VolumePlan(NamedTuple):
     is_external: bool
     body: JSONObject
     hash: str
-    dropped: list[Dropped]
     claim: str
 
 
@@ -159,8 +145,6 @@ class ServicePlan:
         endpoints = {}
         for key, settings in copy.deepcopy(self.networks).items():
             aliases = [name, *(settings["Aliases"] if uses_aliases else ())]
-            if key in names.without_subnet:
-                settings.pop("IPAMConfig", None)
             endpoints[names.networks[key]] = settings | {"Aliases": aliases, "Links": host_config.get("Links")}
         if endpoints:
             host_config["NetworkMode"] = next(iter(endpoints))

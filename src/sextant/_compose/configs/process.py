@@ -11,22 +11,15 @@ from sextant._compose.configs.draft import Draft
 from sextant._docker.errors import DockerError
 from sextant._docker.model import logs, resources, restarts
 from sextant._docker.model.signals import parse_signal
+from sextant._project.containers.demands import is_hint
 from sextant._project.containers.model import restart_policy
 from sextant.foundation.jsonio import JSONMapping
 
-_ARCHITECTURES = {"x86_64": "amd64|x86_64", "aarch64": "arm64|aarch64"}
-_DEFAULTS = {
-    "deploy.mode": "replicated(-job)?",
-    "isolation": "default",
-    "platform": f"linux(/({_ARCHITECTURES.get(os.uname().machine, os.uname().machine)})(/.*)?)?",
-    "runtime": r"runc|io\.containerd\.runc\.v2",
-}
-"""The values of ignored keys that hold anyway."""
-_OPTIONAL_LIMITS = (
+_CHECKED_LIMITS = (
     *("BlkioDeviceReadBps", "BlkioDeviceReadIOps", "BlkioDeviceWriteBps", "BlkioDeviceWriteIOps"),
     *("CpuPeriod", "CpuQuota", "CpuShares", "CpusetCpus", "MemoryReservation", "MemorySwappiness", "MemorySwap"),
 )
-"""Fields of ``HostConfig`` that are left out if they do not fit the machine, or the limits before them."""
+"""Fields of ``HostConfig`` that are refused if they do not fit the machine, or the limits before them."""
 
 
 def plan_process(draft: Draft) -> None:
@@ -40,24 +33,25 @@ def plan_process(draft: Draft) -> None:
     if "StartInterval" in check and "StartPeriod" not in check:
         draft.fail("healthcheck.start_interval requires healthcheck.start_period to be set")
     if problem := refusal_of(parse_signal, config.get("StopSignal", "TERM")):
-        draft.drop("stop_signal", config.pop("StopSignal"), problem)
+        draft.refuse("stop_signal", config.pop("StopSignal"), problem)
     _plan_restarts(draft)
     _plan_limits(draft)
     _plan_log(draft)
-    _drop_ignored_keys(draft)
+    _note_lacking_keys(draft)
 
 
 def _variables(values: JSONMapping) -> list[str]:
     return [name if value is None else f"{name}={value}" for name, value in sorted(values.items()) if name]
 
 
-def _drop_ignored_keys(draft: Draft) -> None:
-    for key, value, reason in draft.model.ignored_keys():
-        if not value or key.startswith("build."):  # a build warns of its own
+def _note_lacking_keys(draft: Draft) -> None:
+    for key, value, reason in draft.model.lacking_keys():
+        if not value or key.startswith("build."):  # a build has its own checks
             continue
-        holds_anyway = key in _DEFAULTS and re.fullmatch(_DEFAULTS[key], value)
-        if not holds_anyway:
-            draft.drop(key, value, reason)
+        if is_hint(draft.model.table, key):
+            draft.ignore(key, value, reason)
+        else:
+            draft.refuse(key, value, reason)
 
 
 def refusal_of(validate: Callable[[Any], object], value: object) -> str:
@@ -73,7 +67,7 @@ def _plan_restarts(draft: Draft) -> None:
     policy = restart_policy(draft.plan.key, draft.model)
     if refusal_of(restarts.validate, policy):
         reason = "it limits only the condition on-failure"
-        draft.drop("deploy.restart_policy.max_attempts", policy.pop("MaximumRetryCount"), reason)
+        draft.refuse("deploy.restart_policy.max_attempts", policy.pop("MaximumRetryCount"), reason)
     draft.host_config["RestartPolicy"] = policy
 
 
@@ -81,13 +75,13 @@ def _plan_limits(draft: Draft) -> None:
     host_config, cpu_count = draft.host_config, os.cpu_count() or 1
     if "NanoCpus" in host_config:  # the engine refuses more, which would limit nothing either
         host_config["NanoCpus"] = min(host_config["NanoCpus"], cpu_count * 10**9)
-    wanted = {field: draft.take(f"HostConfig.{field}") for field in _OPTIONAL_LIMITS}
+    wanted = {field: draft.take(f"HostConfig.{field}") for field in _CHECKED_LIMITS}
     for field, value in wanted.items():
         if not value:
             continue
         if problem := _problem_of_limit(host_config, field, value, cpu_count):
             for key in draft.model.keys_of(f"HostConfig.{field}"):
-                draft.drop(key, value, problem)
+                draft.refuse(key, value, problem)
         else:
             host_config[field] = value
 
@@ -108,11 +102,11 @@ def _plan_log(draft: Draft) -> None:
     driver = wanted.get("Type", "")
     options = {}
     if refusal_of(logs.validate, {"LogConfig": {"Type": driver, "Config": {}}}):
-        draft.drop("logging.driver", driver, "the log is kept on this machine")
+        draft.refuse("logging.driver", driver, "logs are kept only on this machine")
         return
     for name, value in wanted.get("Config", {}).items():
         if problem := refusal_of(logs.validate, {"LogConfig": {"Type": driver, "Config": {name: value}}}):
-            draft.drop("logging.options", name, problem)
+            draft.ignore("logging.options", name, problem)
         else:
             options[name] = value
     draft.host_config["LogConfig"] = {"Type": driver, "Config": options}

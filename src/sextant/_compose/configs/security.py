@@ -7,7 +7,6 @@ from operator import itemgetter
 import orjson
 
 from sextant._compose.configs.draft import Draft
-from sextant._compose.configs.plans import Unasked
 from sextant._compose.configs.process import refusal_of
 from sextant._docker.model import security
 from sextant._docker.model.pod import capability_names, ulimit_text
@@ -54,7 +53,7 @@ def plan_security(draft: Draft) -> None:
         if mode := draft.take(f"HostConfig.{field}"):
             plan_namespace(draft, key, mode)
     if draft.host_config.get("UTSMode") and "Hostname" in draft.config:
-        draft.drop("hostname", draft.config.pop("Hostname"), "it has the machine's name")
+        draft.refuse("hostname", draft.config.pop("Hostname"), "it has the machine's name")
     for text in draft.take("HostConfig.SecurityOpt", ()):
         _plan_option(draft, text)
     _plan_devices(draft)
@@ -62,32 +61,36 @@ def plan_security(draft: Draft) -> None:
     _plan_ulimits(draft)
     for key in ("pre_start", "post_start", "pre_stop"):
         hooks = draft.plan.hooks[key] = [dict(hook) for hook in draft.plan.entry.get(key, ())]
-        for hook in hooks:
-            if hook.get("privileged") and not draft.asks(f"{key}.privileged"):
-                del hook["privileged"]
+        if any(hook.get("privileged") for hook in hooks):
+            draft.ask(f"{key}.privileged")
 
 
 def _plan_privileges(draft: Draft) -> None:
     host_config = draft.host_config
-    if draft.take("HostConfig.Privileged") and draft.asks("privileged"):
+    if draft.take("HostConfig.Privileged"):
+        draft.ask("privileged")
         host_config["Privileged"] = True
     if "CapDrop" in host_config:
         host_config["CapDrop"] = _capabilities(host_config["CapDrop"])
     for name in _capabilities(draft.take("HostConfig.CapAdd", [])):
-        if name.removeprefix("CAP_") in DEFAULT or draft.asks("cap_add", name, Unasked.GRANTED):
-            draft.append("CapAdd", name)
-    if draft.take("HostConfig.OomKillDisable") and draft.asks("oom_kill_disable"):
+        if name.removeprefix("CAP_") not in DEFAULT:
+            draft.ask("cap_add", name)
+        draft.append("CapAdd", name)
+    if draft.take("HostConfig.OomKillDisable"):
+        draft.ask("oom_kill_disable")
         host_config["OomKillDisable"] = True
-    score = draft.take("HostConfig.OomScoreAdj", 0)
-    if score > 0 or (score < 0 and draft.asks("oom_score_adj", str(score))):
+    if score := draft.take("HostConfig.OomScoreAdj", 0):
         host_config["OomScoreAdj"] = score
+    if score < 0:
+        draft.ask("oom_score_adj", str(score))
     for name, value in draft.take("HostConfig.Annotations", {}).items():
-        if not name.startswith(_RUNTIME_ANNOTATIONS) or draft.asks("annotations", name):
-            host_config.setdefault("Annotations", {})[name] = value
+        if name.startswith(_RUNTIME_ANNOTATIONS):
+            draft.ask("annotations", name)
+        host_config.setdefault("Annotations", {})[name] = value
     if (mode := draft.take("HostConfig.UsernsMode")) == "host":  # as every container is
         host_config["UsernsMode"] = mode
     elif mode:
-        draft.drop("userns_mode", mode, "only Podman has it")
+        draft.refuse("userns_mode", mode, "only Podman has it")
 
 
 def _capabilities(names: list[str]) -> list[str]:
@@ -97,16 +100,11 @@ def _capabilities(names: list[str]) -> list[str]:
 def plan_namespace(draft: Draft, key: str, mode: str) -> None:
     field, pattern = _NAMESPACES[key]
     if not re.fullmatch(pattern, mode):
-        draft.drop(key, mode, "Docker has no such mode")
+        draft.refuse(key, mode, "Docker has no such mode")
         return
     kind, name = draft.refer(mode)
-    is_kept = True
-    if kind == "host":
-        is_written = draft.model.get(f"HostConfig.{field}") == "host"  # and not just the name of a network
-        workloads_have_it = is_written and key not in ("cgroup", "uts")
-        is_kept = draft.asks(key, mode, Unasked.GRANTED if workloads_have_it else Unasked.LEFT_OUT)
-    elif kind == "container":
-        is_kept = draft.asks(key, mode)
+    if kind in ("host", "container"):
+        draft.ask(key, mode)
     elif kind == "service":
         mode = f"service:{name}"
         # A process can take over another that it sees, with all the privileges of that one.
@@ -114,33 +112,31 @@ def plan_namespace(draft: Draft, key: str, mode: str) -> None:
         sees_privileged_process = key == "pid" and bool(privileges)
         joins_privileged_namespace = any(privilege.key == key for privilege in privileges)
         if sees_privileged_process or joins_privileged_namespace:
-            is_kept = draft.asks(key, mode)
-    if is_kept:
-        draft.host_config[field] = mode
+            draft.ask(key, mode)
+    draft.host_config[field] = mode
 
 
 def _plan_option(draft: Draft, text: str) -> None:
     match protections.split_security_option(text):
         case "systempaths", "unconfined":
-            if draft.asks("security_opt", text):
-                draft.host_config.update(MaskedPaths=[], ReadonlyPaths=[])
+            draft.ask("security_opt", text)
+            draft.host_config.update(MaskedPaths=[], ReadonlyPaths=[])
         case ("seccomp", "builtin" | "") | ("apparmor", "docker-default" | ""):
             draft.append("SecurityOpt", text)
-        case ("seccomp" | "apparmor") as kind, "unconfined":
-            was_granted = kind == "seccomp" and not draft.plan.place.is_strict
-            if draft.asks("security_opt", text, Unasked.GRANTED if was_granted else Unasked.LEFT_OUT):
-                draft.append("SecurityOpt", text)
+        case "seccomp" | "apparmor", "unconfined":
+            draft.ask("security_opt", text)
+            draft.append("SecurityOpt", text)
         case "seccomp", path:  # a profile may allow more than the default, or less
             profile = _read_profile(draft, path)
-            draft.asks("security_opt", text, Unasked.GRANTED)
+            draft.ask("security_opt", text)
             draft.append("SecurityOpt", f"seccomp={profile}")
         case "apparmor", _ if protections.has_apparmor():
-            draft.asks("security_opt", text, Unasked.GRANTED)
+            draft.ask("security_opt", text)
             draft.append("SecurityOpt", text)
-        case "apparmor", _:
-            draft.drop("security_opt", text, "this machine has no AppArmor")
+        case "apparmor", _:  # as in Docker
+            draft.ignore("security_opt", text, "this machine has no AppArmor")
         case _ if problem := refusal_of(security.parse_options, {"SecurityOpt": [text]}):
-            draft.drop("security_opt", text, problem)
+            draft.refuse("security_opt", text, problem)
         case _:
             draft.append("SecurityOpt", text)
 
@@ -157,23 +153,25 @@ def _plan_devices(draft: Draft) -> None:
     for device in draft.take("HostConfig.Devices", ()):
         source = device["PathOnHost"]
         if not os.path.normpath(source).startswith("/dev/"):  # elsewhere, a container could put a link there later
-            draft.drop("devices", source, "only a path below /dev names a device")
+            draft.refuse("devices", source, "only a path below /dev names a device")
         elif not os.access(source, os.F_OK):
-            draft.drop("devices", source, "this machine lacks the device")
-        elif draft.asks("devices", os.path.realpath(source)):
+            draft.refuse("devices", source, "this machine lacks the device")
+        else:
+            draft.ask("devices", os.path.realpath(source))
             draft.append("Devices", device)
     for rule in draft.take("HostConfig.DeviceCgroupRules", ()):
-        if draft.asks("device_cgroup_rules", rule):
-            draft.append("DeviceCgroupRules", rule)
+        draft.ask("device_cgroup_rules", rule)
+        draft.append("DeviceCgroupRules", rule)
 
 
 def _plan_sysctls(draft: Draft) -> None:
     own = [pattern for field, pattern in _SYSCTL_NAMESPACES.items() if draft.host_config.get(field) != "host"]
     for name, value in draft.take("HostConfig.Sysctls", {}).items():
         if not any(re.match(pattern, dotted(name)) for pattern in own):
-            draft.drop("sysctls", name, "it would change the whole machine")
-        elif dotted(name) in SAFE_SYSCTLS or draft.asks("sysctls", name):
-            draft.host_config.setdefault("Sysctls", {})[name] = value
+            draft.refuse("sysctls", name, "it would change the whole machine")
+        elif dotted(name) not in SAFE_SYSCTLS:
+            draft.ask("sysctls", name)
+        draft.host_config.setdefault("Sysctls", {})[name] = value
 
 
 def _plan_ulimits(draft: Draft) -> None:
@@ -183,15 +181,15 @@ def _plan_ulimits(draft: Draft) -> None:
         try:
             [limit] = parse_ulimits(ulimit_text(entry))
         except ValueError as error:
-            draft.drop(key, "", str(error))
+            draft.refuse(key, "", str(error))
             continue
         capped = limit.capped()
-        if capped == limit or (_can_raise(draft, entry) and draft.asks(key, f"above {capped.hard}")):
-            draft.append("Ulimits", entry)
-            continue
-        hint = "; Elasticsearch and OpenSearch then need bootstrap.memory_lock=false" if name == "memlock" else ""
-        draft.warn(key, str(entry["Hard"]), f"{key} stays within the hard limit of {capped.hard}{hint}")
-        draft.append("Ulimits", entry | {"Soft": capped.soft, "Hard": capped.hard})
+        if capped != limit and _can_raise(draft, entry):
+            draft.ask(key, f"above {capped.hard}")
+        elif capped != limit:
+            hint = "; without it, Elasticsearch and OpenSearch need bootstrap.memory_lock=false" * (name == "memlock")
+            draft.refuse(key, entry["Hard"], f"the hard limit is {capped.hard}{hint}")
+        draft.append("Ulimits", entry)
 
 
 def _can_raise(draft: Draft, ulimit: JSONMapping) -> bool:

@@ -7,14 +7,14 @@ from sextant._compose.configs.plans import ProjectPlan
 from sextant._compose.engine.project import Project
 
 
-def approve_services(project: Project, plan: ProjectPlan, services: Collection[str]) -> ProjectPlan:
+def approve_services(project: Project, plan: ProjectPlan, services: Collection[str]) -> None:
     owners = _foreign_owners(project, plan)
     if approve_unasked(plan, services, project.engine, owners):
-        return plan
+        return
     from sextant.client.kubeconfig import load
 
     server = load([project.layout.kubeconfig]).client_config().server
-    return approve(plan, services, project.trust, server, project.engine, project.output.progress, owners=owners)
+    approve(plan, services, project.trust, server, project.engine, project.output.progress, owners=owners)
 
 
 def _foreign_owners(project: Project, plan: ProjectPlan) -> dict[str, str]:

@@ -96,6 +96,7 @@ class Convergence:
     def run(self) -> list[Container]:
         """Return the services' containers."""
         project = self._project
+        self._networks.require_external()
         self._volumes.declare_external()
         # Up to 0.3.0, --yes deleted nothing, and scripts pass it.
         may_ask = not (self._creation.yes or self._creation.no_recreate or self._one_off)
@@ -137,7 +138,7 @@ class Convergence:
         if keys := [*keys, *filter(None, [self._one_off])]:
             from sextant._compose.convergence.approvals import approve_services
 
-            self._plan = approve_services(self._project, self._plan, keys)
+            approve_services(self._project, self._plan, keys)
             for warning in self._plan.warnings:
                 self._project.output.warn(warning)
             self._volumes.check()
@@ -198,8 +199,7 @@ class Convergence:
 
     def body(self, service: str, number: int, one_off_name: str = "", *, uses_aliases: bool = True) -> JSONObject:
         """Return the body that creates a replica, or a one-off."""
-        if not (plan := self._plan.services.get(service)):
-            raise RefusalError(f"service {service} has a provider, and no containers")
+        plan = self._plan.services[service]
         if plan.is_too_large:
             raise RefusalError(
                 f"the secrets and configs of {service} are too large for a container\n"
@@ -207,7 +207,7 @@ class Convergence:
             )
         image = self._images.of(service)
         referred = {key: self._referred(key, plan) for key in plan.references}
-        names = Names(self._networks.names, self._volumes.names, referred, self._networks.without_subnet)
+        names = Names(self._networks.names, self._volumes.names, referred)
         body = plan.create_body(number, names, one_off_name, uses_aliases=uses_aliases)
         body["Image"] = self._images.references[service]
         former = self._former_services.get(service)
@@ -389,4 +389,6 @@ def _place(project: Project) -> Place:
     is_rootless = project.layout.keeper_lock.exists() and any(
         "rootless" in option for option in project.engine.get("/info")["SecurityOptions"] or ()
     )
-    return Place(*project.place, project.layout.root, is_rootless, project.settings.is_strict)
+    return Place(
+        *project.place, project.layout.root, is_rootless, project.settings.is_strict, project.settings.any_port
+    )

@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING
 from sextant._compose import labels
 from sextant._compose.convergence.names import with_suffix
 from sextant._compose.convergence.stopping import stop_containers
-from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
+from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
+from sextant._compose.errors import RefusalError
 from sextant._compose.threads import in_parallel
+from sextant._project.errors import missing_network
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
@@ -39,15 +41,10 @@ class Networks:
             return place != self._project.place
         return _is_only_of_namesakes(self._project, network)
 
-    @property
-    def without_subnet(self) -> list[str]:
-        """The networks that lack the subnet of their ``ipam``, and the external ones that were missing."""
-        return [
-            key
-            for key, plan in self._plans.items()
-            if _subnets(plan.body) - _subnets(live := self._live[self.names[key]])
-            or labels.IMPLIED_NETWORK in (live["Labels"] or ())
-        ]
+    def require_external(self) -> None:
+        for plan in self._plans.values():
+            if plan.is_external and plan.name not in self._live:
+                raise missing_network(plan.name)
 
     def create_missing(self) -> None:
         for key, name in self.names.items():
@@ -62,7 +59,9 @@ class Networks:
             if all(map(self._project.has, members)):
                 self._replace(key, members, grace_seconds)
             else:
-                self._project.output.warn(f"network {key} keeps its settings, as other projects' containers are on it")
+                raise RefusalError(
+                    f"network {key} cannot get its new settings, as other projects' containers are on it"
+                )
         return bool(changed)
 
     def reconnect(self, container: Container) -> None:
@@ -83,7 +82,8 @@ class Networks:
     def _has_changed(self, key: str) -> bool:
         plan, live = self._plans[key], self._live[self.names[key]]
         is_own = self._project.owns(live) and not plan.is_external and live["Labels"].get(labels.NETWORK) == key
-        return is_own and labels.have_other_settings(live, plan.body)
+        lacks_subnet = bool(_subnets(plan.body) - _subnets(live))
+        return is_own and (lacks_subnet or labels.have_other_settings(live, plan.body))
 
     def _replace(self, key: str, members: list[Container], grace_seconds: int | None) -> None:
         stop_containers(self._project, members, grace_seconds)
@@ -96,24 +96,15 @@ class Networks:
         plan, name = self._plans[key], self.names[key]
         engine, output = self._project.engine, self._project.output
         body = plan.body | {"Name": name}
-        if plan.is_external:
-            output.warn(f"network {name} declared as external, but could not be found: it is created")
-            body["Labels"] = {labels.IMPLIED_NETWORK: "true"}
         output.event("Network", plan.name, "Creating")
-        try:
-            with ignoring(CONFLICT):  # another command has just created it
-                engine.post("/networks/create", body=body)
-        except EngineError as error:
-            if not body.pop("IPAM", None):
-                raise
+        with ignoring(CONFLICT):  # another command has just created it
             engine.post("/networks/create", body=body)
-            output.warn(f"network {key}: ignoring ipam and fixed addresses: {error.message}")
         self._live[name] = engine.get(f"/networks/{name}")
         output.event("Network", plan.name, "Created")
 
 
 def remove_networks(project: Project) -> None:
-    """Remove the unused networks that the project has made, or that stand in for its external ones."""
+    """Remove the unused networks that the project has made, or that releases up to 0.5.0 made for its external ones."""
     declared = project.definition.model.document.get("networks", {}).values() if project.definition else ()
     wanted = {entry["name"] for entry in declared}
     external = {entry["name"] for entry in declared if entry.get("external")}

@@ -3,7 +3,7 @@
 The data is in a claim, which ``dev`` mounts too. So a volume is found by its claim, whatever the engine calls it.
 """
 
-import os
+import sys
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -12,8 +12,8 @@ from sextant._compose.convergence.names import with_suffix
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
 from sextant._compose.engine.volumes import claim_of, list_volumes, mounted
 from sextant._compose.errors import RefusalError
-from sextant._compose.steps.questions import confirm
 from sextant._compose.threads import in_parallel
+from sextant.foundation._consent import can_ask, is_yes, show_question
 
 if TYPE_CHECKING:
     from sextant._compose.configs.plans import VolumePlan
@@ -91,7 +91,7 @@ class Volumes:
         keys = []
         for key in filter(self._has_changed, self.names):
             problem = f'Volume "{self._plans[key].name}" exists but doesn\'t match configuration in compose file.'
-            if may_ask and os.isatty(0) and os.isatty(1) and confirm(f"{problem} Recreate (data will be lost)?"):
+            if may_ask and can_ask() and _agrees(f"{problem} Recreate (data will be lost)?"):
                 if not all(map(self._project.has, self.users(key))):
                     raise RefusalError(f"{problem} It cannot be recreated, as another project uses it")
                 keys.append(key)
@@ -140,3 +140,8 @@ class Volumes:
         if not plan.is_external:
             self._project.output.event("Volume", plan.name, "Created")
         self.names[key] = name
+
+
+def _agrees(question: str) -> bool:
+    show_question(question)
+    return is_yes(sys.stdin.readline())

@@ -212,7 +212,7 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
 
 async def _require_mounts(session: Session, service: str) -> None:
     """Compare a service's mounts with its Compose files. As in Docker, it also starts when those are gone."""
-    from sextant._project.workloads.required_mounts import require_mounts_of_existing
+    from sextant._project.workloads.requirements import require_mounts_of_existing
 
     record = session.record
     if not (record and record.compose_files):

@@ -10,10 +10,10 @@ from sextant._compose.cluster.session import Session
 from sextant._compose.errors import RefusalError, UnknownFieldError
 from sextant._compose.flags import Argument, Flag
 from sextant._compose.output import show
-from sextant._compose.steps.questions import is_yes
 from sextant._project.records import Record, list_records, path_text
 from sextant.client._stdio.channels import read_input
 from sextant.foundation import exit_codes
+from sextant.foundation._consent import is_yes
 from sextant.foundation.errors import SextantError
 
 Names = Annotated[tuple[str, ...], Argument()]
@@ -23,7 +23,8 @@ NoQuestion = Annotated[bool, Flag("-f --force", "Do not ask.")]
 async def confirm(question: str) -> bool:
     """Ask without blocking the event loop, so that a signal ends the command."""
     show(f"{question} [y/N] ", nl=False)
-    return is_yes(await anext(read_input(sys.stdin.fileno()), b""))
+    answer = await anext(read_input(sys.stdin.fileno()), b"")
+    return is_yes(answer.partition(b"\n")[0].decode(errors="replace"))
 
 
 async def choose_owner(session: Session, name: str, owners: Sequence[Record]) -> int:

@@ -1,14 +1,11 @@
-"""Questions before something is deleted."""
+"""The questions of Docker's commands before something is deleted. As there, a pipe may bring the answer."""
 
 import sys
 
 from sextant._compose.output import show
+from sextant.foundation._consent import is_yes
 
 
 def confirm(question: str) -> bool:
     show(f"{question} [y/N] ", nl=False)
-    return is_yes(sys.stdin.buffer.readline())
-
-
-def is_yes(answer: bytes) -> bool:
-    return answer.lower().split()[:1] in ([b"y"], [b"yes"])
+    return is_yes(sys.stdin.buffer.readline().decode(errors="replace"))

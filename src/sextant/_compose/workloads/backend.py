@@ -218,7 +218,7 @@ class WorkloadBackend(WorkloadLifecycle):
     # --- starting and ending ------------------------------------------------------------------------------------------
 
     def check_start(self, services: Sequence[Service[Container]]) -> None:
-        from sextant._project.workloads.required_mounts import require_mounts_of_existing
+        from sextant._project.workloads.requirements import require_mounts_of_existing
 
         if definition := self.project.definition:
             require_mounts_of_existing(definition.model, definition.boundary, self._workloads_of(services))

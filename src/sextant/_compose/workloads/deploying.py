@@ -18,7 +18,7 @@ from sextant._compose.workloads.pending import Start
 from sextant._compose.workloads.pipeline import ServicePipeline
 from sextant._project.deploying.target import Target
 from sextant._project.pipeline.base import HandOver
-from sextant._project.workloads.required_mounts import require_mounts_of_existing
+from sextant._project.workloads.requirements import require_mounts_of_existing
 from sextant.client._projects import start_service
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache

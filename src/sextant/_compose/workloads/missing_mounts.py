@@ -2,7 +2,7 @@
 
 from sextant._compose.definition import Choice, load_definition
 from sextant._project.records import Record
-from sextant._project.workloads.required_mounts import problems_of_existing
+from sextant._project.workloads.requirements import problems_of_existing
 from sextant.api._projects import MISSING_MOUNTS_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.client._projects import WORKLOAD_TYPES, list_services

@@ -14,13 +14,12 @@ from sextant._compose.options import ServiceOptions
 from sextant._compose.output import Output
 from sextant._compose.workloads.pending import PendingStart, Start
 from sextant._project.builds.release import Release, read_project
+from sextant._project.containers.demands import refuse_unmet
 from sextant._project.deploying.applying import revision_of
-from sextant._project.deploying.earlier_pods import keep_earlier_stop_times
 from sextant._project.deploying.target import Target
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.base import HandOver, ProjectPipeline
-from sextant._project.pipeline.external_claims import require_external
 from sextant._project.sources.project import BuildKind
 from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import (
@@ -37,7 +36,6 @@ from sextant.client._projects import list_services, stop_service
 from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
-from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
@@ -76,13 +74,12 @@ class ServicePipeline(ProjectPipeline):
 
     async def build(self) -> None:
         release = Release(await read_project(self.options, self.target.namespace), {}, {})
+        refuse_unmet(one for one in release.project.contents.compose.unmet if one.key.startswith("build"))
         warnings = release.project.contents.compose.warnings
         self._warn_once(warning for warning in warnings if warning.is_about("build") or warning.variable)
         await self._builder.build(release, None, ())
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
-        node = (load_settings(self.target.layout) or ClusterSettings()).effective_node_name
-        await require_external(self.client, release.project, self.target.namespace, node)
         await self._check(release, last)
         if any(source.kind in (BuildKind.PYTHON, BuildKind.GENERATED) for source in release.project.sources):
             await self.data.copy_ended()
@@ -134,7 +131,6 @@ class ServicePipeline(ProjectPipeline):
     async def _converge(self, release: Release, objects: list[JSONObject]) -> None:
         project, namespace = self.options.name, self.target.namespace
         live = {meta.name(one.workload): one for one in await list_services(self.client, project, namespace)}
-        keep_earlier_stop_times(objects, live.values(), release.project.contents.compose.builds_with_default_stop_time)
         revisions = {meta.name(obj): revision_of(obj) for obj in objects if pod_template(obj)}
         kept = set(live) if self._creation.no_recreate else set()
         # While files are watched, an edit of one service does not start another that has ended.

@@ -35,6 +35,8 @@ class ProjectPorts(Body):
     """How a project's ports are published. Without ``uses_host_ips``, they stay on loopback."""
 
     uses_host_ips: bool = False
+    any_port: bool = False
+    """Whether a spare port will do for one that cannot be had. Otherwise the container does not start."""
     former: dict[str, Annotated[int, msgspec.Meta(ge=1, le=65535)]] = msgspec.field(default_factory=dict)
     """The machine's ports that the service had as a workload, by the written ones, such as ``80/tcp``."""
 

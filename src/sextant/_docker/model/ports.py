@@ -78,10 +78,10 @@ def looks_like_registry(image: str, variables: Iterable[str]) -> bool:
 
 
 def service_ports(wanted: Iterable[Binding], exposed: Iterable[str]) -> tuple[Ports, list[str]]:
-    """Return the ports of a workload's Services, and a warning for each request that they do not meet."""
+    """Return the ports of a workload's Services, and each request that they do not meet."""
     # The ports of tools come last, as the first port must answer.
     wanted = sorted(wanted, key=lambda binding: binding.port in TOOL_PORTS)
-    published, warnings = _publish(wanted)
+    published, problems = _publish(wanted)
     listed = [(binding.port, binding.protocol.upper()) for binding in wanted]
     for text in exposed:
         try:
@@ -92,26 +92,26 @@ def service_ports(wanted: Iterable[Binding], exposed: Iterable[str]) -> tuple[Po
             protocol = text.partition("/")[2].upper() or "TCP"
             listed += [(number, protocol) for number in numbers[:MAX_PORTS]]
         else:
-            warnings.append(f"ignoring expose {text}, which is neither a port nor a range")
+            problems.append(f"expose {text}, which is neither a port nor a range")
     listed.sort(key=lambda entry: entry[0] in TOOL_PORTS)
-    return Ports(published["tcp"], list(dict.fromkeys(listed))[:MAX_PORTS], published["udp"]), warnings
+    return Ports(published["tcp"], list(dict.fromkeys(listed))[:MAX_PORTS], published["udp"]), problems
 
 
 def _publish(wanted: Iterable[Binding]) -> tuple[dict[str, dict[int, int]], list[str]]:
     published: dict[str, dict[int, int]] = {"tcp": {}, "udp": {}}
-    warnings, unpublished = [], []
+    problems, unpublished = [], []
     for port, protocol, host_ip, host_ports in wanted:
         if protocol in published and len(published[protocol]) < MAX_PORTS:
             local = host_ports.start or port
             first = published[protocol].setdefault(local, port)
             if first != port:
-                warnings.append(f"not publishing the port {port}, as {local} leads to {first}")
+                problems.append(f"the port {port}, as {local} leads to {first}")
         else:
             unpublished.append(f"{port}/{protocol}")
         address = ipaddress.ip_address(host_ip or "::")
         if not (address.is_loopback or address.is_unspecified):
-            warnings.append(f"ignoring the address {address} of the port {port}, which is published at localhost")
+            problems.append(f"the address {address} of the port {port}: a workload is published only at localhost")
     if unpublished:
         names = ", ".join(unpublished[:3]) + (f" and {len(unpublished) - 3} more" if unpublished[3:] else "")
-        warnings.append(f"only other services reach the port {names}: localhost gets {MAX_PORTS} each of TCP and UDP")
-    return published, warnings
+        problems.append(f"the port {names}: localhost gets {MAX_PORTS} each of TCP and UDP")
+    return published, problems

@@ -2,7 +2,7 @@
 
 Other containers cannot reach the machine's loopback, so a rule leads the same port of their gateway to the container.
 
-A project's container starts even if a port cannot be bound, and gets a spare one. It also answers at the *former* port,
+A project's container may accept a spare port for one that cannot be bound. It also answers at the *former* port,
 where its workload was or would be published, such as 8080 for 80, while no container asks for that port itself.
 If the machine lacks the written address, as before DHCP has answered, the port moves there as soon as that appears.
 """
@@ -37,6 +37,7 @@ _ANY_PORT = [0] * 5  # the machine's choice may be taken in the node's network
 _CLOSING_POLLS, _POLL_SECONDS = 200, 0.05
 _ADDRESS_POLL_SECONDS = 1.0
 _DNS_PORT = 53
+_ANY_PORT_REMEDY = "; 'sextant compose --any-port up' lets the service take a free port"
 _MISSING_ADDRESS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
@@ -206,8 +207,9 @@ class Ports:
             except OSError as error:
                 project = container.extension
                 refusal = project and published.rights.ownership.policy.namespace_refusal(project.namespace)
-                if not refusal:
-                    raise DockerError(self._explain(error, binding)) from error
+                if not (refusal and _accepts_any_port(container)):
+                    has_choice = project is not None and not project.ports.any_port
+                    raise DockerError(self._explain(error, binding) + _ANY_PORT_REMEDY * has_choice) from error
                 published.notes.append(f"gets no port at localhost for {binding.port}: {refusal}")
         container.ports = _describe(container, published.mappings)
         if container.extension:
@@ -235,6 +237,8 @@ class Ports:
             try:
                 return _Mapping(await self._open_for_project(published, binding))
             except OSError as error:
+                if not (held or _accepts_any_port(published.rights.container)):
+                    raise
                 obstacle = error
         spares = spare_ports(held if held in SPARE_PORTS else written.start)
         return _Mapping(await self._open(published, binding, spares), obstacle)
@@ -332,6 +336,10 @@ class Ports:
         if is_ours and error.errno == errno.EADDRINUSE:
             return f"Bind for {place} failed: port is already allocated"
         return f"Error starting userland proxy: listen {binding.protocol} {place}: bind: {_cause(error, port)}"
+
+
+def _accepts_any_port(container: Container) -> bool:
+    return container.extension is not None and container.extension.ports.any_port
 
 
 def _narrowed(published: _Published, wanted: Sequence[Binding]) -> Sequence[Binding]:

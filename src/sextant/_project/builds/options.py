@@ -39,6 +39,8 @@ class DevOptions:
     """Whether the target is the local cluster, and that keeps the defaults of 0.1.0."""
     is_exact: bool = False
     """Whether a Compose file has Compose's exact meaning, where ``dev`` would restart, probe and share a namespace."""
+    any_port: bool = False
+    """Whether a free port will do for one that a Compose file publishes."""
 
     def contents(self, *, is_local: bool = True) -> Contents:
         """Search the project's folder."""

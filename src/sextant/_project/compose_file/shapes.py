@@ -278,7 +278,7 @@ class Record(Shape):
 class Key(NamedTuple):
     """A key of a Compose file: how it is written, and what becomes of it.
 
-    It has exactly one of ``field``, ``read_by`` and ``ignored``.
+    It has exactly one of ``field``, ``read_by``, ``ignored`` and ``refused``.
     """
 
     shape: Shape
@@ -291,7 +291,11 @@ class Key(NamedTuple):
     read_by: str = ""
     """What honours a key for which Docker's model has no field."""
     ignored: str = ""
-    """Why the key has no effect, for the warning."""
+    """Why the key, which is a hint, has no effect. This is for the warning."""
+    refused: str = ""
+    """Why what the key demands cannot be given."""
+    is_hint: bool = False
+    """Whether workloads may do without a key that containers honour, as it protects nothing and changes no result."""
 
 
 Keys = Mapping[str, Key]

@@ -24,6 +24,7 @@ from typing import Any
 
 from sextant._project.compose_file.schema import RESTART_POLICIES, SERVICE_KEYS
 from sextant._project.compose_file.shapes import Key, Keys
+from sextant._project.containers.demands import holds_anyway
 from sextant._project.errors import DevError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
@@ -54,12 +55,13 @@ class Fields:
         """Return the keys that have set a field, or a part of it."""
         return [key for key, own in self.origins.items() if own == path or own.startswith(f"{path}.")]
 
-    def ignored_keys(self) -> list[tuple[str, Any, str]]:
-        """Return each key that the entry sets although it has no effect, with its value and the reason."""
+    def lacking_keys(self) -> list[tuple[str, Any, str]]:
+        """Return each key that the entry sets although it is ignored or refused, with its value and the reason."""
         found = []
         for key, row in self.table.items():
-            if row.ignored and (value := lookup(self.entry, key)) is not None:
-                found.append((key, value, row.ignored))
+            reason, value = row.ignored or row.refused, lookup(self.entry, key)
+            if reason and value is not None and not holds_anyway(key, value):
+                found.append((key, value, reason))
         return found
 
 

@@ -4,7 +4,6 @@ import os
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable
 from pathlib import Path
 
 from sextant._project.errors import DevError
@@ -22,7 +21,6 @@ STORED_ELSEWHERE = (
     "the volume {key} needs its driver or driver_opts: "
     "remove them for a local volume, or mount its storage here and bind that with --allow-path"
 )
-_REFUSAL = "nothing is started, as a service would lack a mount that it may write to:"
 _DOCKERS_SOCKET = re.compile(r"/+(var/)?run/(user/[0-9]+/)?docker\.sock(\.raw)?")
 _ENGINE_SOCKETS = {"docker.sock", "docker.sock.raw", "podman.sock"}
 _SYSTEM_PATHS = (
@@ -46,10 +44,10 @@ def allowed_engine_socket(boundary: Boundary) -> Path | None:
 
 
 def describe_outside(source: Path, target: str) -> tuple[str, bool]:
-    """Name a bind mount that is not allowed, and return whether the service may save data there."""
+    """Name a bind mount that is not allowed, and return whether the service must not start without it."""
     if _ENGINE_SOCKETS & {source.name, posixpath.basename(target)}:
         return f"Docker's socket at {target}, so calls to Docker's API will fail", False
-    return f"the bind mount at {target}", not _holds_no_data(source)
+    return f"the bind mount at {target}", not _is_dispensable(source)
 
 
 def mount_root(source: Path, boundary: Boundary) -> Path:
@@ -91,11 +89,6 @@ def read_mounted_file(path: Path, boundary: Boundary) -> bytes:
     return content
 
 
-def refuse_missing(problems: Iterable[str]) -> None:
-    if lines := list(problems):
-        raise DevError("\n  ".join([_REFUSAL, *lines]))
-
-
 def create_folder(path: Path) -> None:
     """Create an allowed path that is absent, as Docker does. The node creates only what is below one."""
     try:
@@ -105,8 +98,8 @@ def create_folder(path: Path) -> None:
         raise DevError(f"the folder {path} of a bind mount cannot be created: {error.strerror}") from error
 
 
-def _holds_no_data(source: Path) -> bool:
-    """Whether a service loses nothing that it saves if a bind mount of ``source`` is left out."""
+def _is_dispensable(source: Path) -> bool:
+    """Whether a path is a socket, a device or a file of the system, so that it has no data and no settings."""
     if any(map(Path(os.path.normpath(source)).is_relative_to, _SYSTEM_PATHS)):
         return True
     try:

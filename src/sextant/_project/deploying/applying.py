@@ -2,13 +2,14 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from sextant._project.deploying.hibernation import STOP_WITH, declared_switch, hibernate, is_hibernating, wake
+from sextant._project.deploying.hibernation import STOP_WITH, declared_switch, is_hibernating, wake
 from sextant._project.deploying.job_files import name_job_files
-from sextant._project.deploying.shared_claims import is_lent
+from sextant._project.deploying.ownership import FIELD_MANAGER, Owner, Ownership, Standing, is_made_by_dev
+from sextant._project.deploying.removal import Found, Remover
 from sextant._project.errors import DevError
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.manifests.workloads import (
@@ -19,15 +20,16 @@ from sextant._project.manifests.workloads import (
     describe,
     section,
 )
+from sextant._project.trust.approval import Trust
 from sextant.api._containers import is_facade
 from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
 from sextant.api._workloads.rollout import condition, has_missed_image, is_rolled_out
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError, suppress_status
+from sextant.apimachinery.status import suppress_status
 from sextant.client._apply.applier import FIRST_KINDS, Applier
 from sextant.client._apply.journal import REQUEST_ERRORS, RUNS_ONCE, Change, undo
-from sextant.client._apply.pruning import DATA_KINDS, ClaimsAtRiskError, Pruner, delete_object, release_claims
+from sextant.client._apply.pruning import DATA_KINDS, delete_object
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import JOBS, NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
@@ -37,7 +39,6 @@ from sextant.foundation.jsonio import JSONObject
 
 logger = logging.getLogger("sextant.dev")
 
-FIELD_MANAGER = "sextant-dev"
 _CLAIM = "PersistentVolumeClaim"
 
 
@@ -46,7 +47,7 @@ class Applied(Change):
     """An entry in a project's journal."""
 
     is_borrowed: bool = False
-    """Marks a volume claim that exists outside the project. It is neither changed nor ever deleted with it."""
+    """Marks an object that exists outside the project. It is neither changed nor ever deleted with it."""
 
     @property
     def is_adopted(self) -> bool:
@@ -61,9 +62,18 @@ class Deployer:
     They carry its label, and ``sextant-dev`` manages their fields.
     """
 
-    def __init__(self, client: RestClient, project: str, namespace: str) -> None:
+    def __init__(
+        self,
+        client: RestClient,
+        project: str,
+        namespace: str,
+        trust: Trust | None = None,
+        report: Callable[[str], None] = logger.debug,
+    ) -> None:
         self._client, self.discovery = client, Discovery(client)
         self._project, self._namespace = project, namespace
+        self._owner, self._report = Owner(project, namespace), report
+        self.ownership = Ownership(client, self.discovery, self._owner, trust or Trust())
         self._applier = Applier(client, self.discovery, FIELD_MANAGER)
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
 
@@ -85,7 +95,7 @@ class Deployer:
         """
         used = {self._namespace, *(obj["metadata"].get("namespace") or self._namespace for obj in objects)}
         for namespace in sorted(used - {obj["metadata"]["name"] for obj in objects if obj["kind"] == "Namespace"}):
-            await ensure(self._client, NAMESPACES, {"metadata": {"name": namespace}})
+            await ensure(self._client, NAMESPACES, self._owner.new_namespace(namespace))
         for obj in sorted(objects, key=lambda obj: (obj["kind"] not in FIRST_KINDS, pod_template(obj) is not None)):
             try:
                 resource = await self._applier.resource_of(obj)
@@ -120,25 +130,21 @@ class Deployer:
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
-        if namespace not in ("", self._namespace):
-            section(obj, "metadata", "labels")[HOME_LABEL] = self._namespace
         before = await find(self._client, resource, name, namespace)
         if before and is_facade(before):
             await delete_object(self._client, resource, name, namespace, meta.uid(before))
             before = None
-        owner = _project_of(before) if before else ""
-        if before and resource.kind == _CLAIM and owner != self._project:
+        standing = await self.ownership.admit(resource, obj, before) if before else Standing.OWN
+        if before and standing is Standing.BORROWED:
             applied.append(Applied(resource, before, before, is_borrowed=True))
             return
-        if owner not in ("", self._project) and is_pruned(resource):
-            raise DevError(
-                f"{describe(obj)} in the namespace {namespace} belongs to the project {owner}: "
-                f"choose another namespace with -n, or remove that project with 'dev --delete --name {owner}'"
-            )
+        if namespace != self._namespace and (namespace or _is_deleted_with_project(resource, before, standing)):
+            section(obj, "metadata", "labels")[HOME_LABEL] = self._namespace
+        is_own = standing is Standing.OWN
         runs_again = resource in RUNS_ONCE and ((is_retry and before and not is_rolled_out(before)) or is_repeated)
         if resource == JOBS:
             name_job_files(obj, before, runs_again=bool(runs_again))
-        if before and (owner or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
+        if before and (is_own or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
             applied.append(Applied(resource, await self._applier.replace(resource, obj, before), None, before))
             return
         if before and resource.kind == "Deployment" and _selector(before) == _selector(obj):
@@ -192,72 +198,27 @@ class Deployer:
     async def prune(
         self, keep: Sequence[Applied], *, everywhere: bool, volumes: bool = False, external: Collection[str] = ()
     ) -> tuple[list[str], list[str]]:
-        """Delete the project's objects that are not in ``keep``: in its namespace or, with ``everywhere``, in all.
+        """Delete the project's objects that are not in ``keep``. With ``everywhere``, other namespaces count too.
 
         Without ``volumes``, volume claims are spared, and so are the objects whose deletion would take one along.
         If nothing is kept, their operators are asked to stop those.
         A claim that is annotated as external, or named in ``external``, is always spared.
-        Return the names of the deleted and of the spared objects.
+        Return the names of the objects that are gone, and of the spared ones.
         """
         uids = {change.obj["metadata"]["uid"] for change in keep}
         await self.adopt_claims(everywhere=everywhere, except_of=uids)
-        try:
-            return await self._prune_except(uids, external, everywhere=everywhere, volumes=volumes)
-        except ClaimsAtRiskError as error:
-            raise DevError(str(error)) from error
+        return await self._remover().prune(uids, external, everywhere=everywhere, volumes=volumes)
 
-    async def _prune_except(
-        self, uids: set[str], external: Collection[str], *, everywhere: bool, volumes: bool
-    ) -> tuple[list[str], list[str]]:
-        unused = [one for one in await self.own_objects(everywhere=everywhere) if one[1]["uid"] not in uids]
-        released = [await release_claims(self._client, *one) for one in unused if not volumes]
-        if any(released):  # without an owner, they may be the project's own objects
-            unused = [one for one in await self.own_objects(everywhere=everywhere) if one[1]["uid"] not in uids]
-        pruner = Pruner(self._client, self.discovery)
-        deleted = []
-        kept = []
-        for resource, metadata in unused:
-            name = f"{resource.kind.lower()}/{metadata['name']}"
-            mark = (metadata.get("annotations") or {}).get(EXTERNAL_ANNOTATION)
-            is_external = metadata["name"] in external or mark == "true"
-            is_external |= volumes and resource.kind == _CLAIM and await is_lent(self._client, metadata["uid"])
-            if volumes and not (resource.kind == _CLAIM and is_external):
-                await delete_object(self._client, resource, metadata["name"], metadata["namespace"])
-            elif await pruner.prune(resource, metadata):
-                kept.append(name)
-                if not uids and resource.kind != _CLAIM:
-                    await self._stop(name, resource, metadata)
-                continue
-            deleted.append(name)
-        return deleted, kept
+    async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
+        """Delete the project's empty namespaces and the like. Return why each other cluster-wide object stays."""
+        return await self._remover().remove_holders(volumes=volumes)
 
-    async def _stop(self, name: str, resource: ResourceType, metadata: JSONObject) -> None:
-        try:
-            if await hibernate(self._client, resource, metadata):
-                logger.warning("%s is not deleted: its operator is asked to stop it until the next deployment", name)
-            else:
-                logger.warning("%s keeps running: the annotation %s can name its operator's switch", name, STOP_WITH)
-        except (StatusError, DevError) as error:
-            logger.warning("%s keeps running: %s", name, one_sentence(error))
+    async def own_objects(self, *, everywhere: bool) -> list[Found]:
+        """Return the project's namespaced objects."""
+        return await self._remover().namespaced_objects(everywhere=everywhere)
 
-    async def own_objects(self, *, everywhere: bool) -> list[tuple[ResourceType, JSONObject]]:
-        """Return the type and metadata of the project's namespaced objects."""
-        resources = [
-            resource.type
-            for resource in (await self.discovery.mapper()).preferred()
-            if resource.type.namespaced and {"list", "delete"} <= resource.verbs and resource.type.kind != "Event"
-        ]
-        lists = await asyncio.gather(*(self._list(resource, everywhere=everywhere) for resource in resources))
-        if unlisted := [resource.kind for resource, listed in zip(resources, lists, strict=True) if listed is None]:
-            logger.warning("these kinds cannot be listed, so none of them is deleted: %s", ", ".join(unlisted))
-        own = []
-        for resource, listed in zip(resources, lists, strict=True):
-            for metadata in (item["metadata"] for item in listed or ()):
-                managers = {entry.get("manager") for entry in metadata.get("managedFields") or ()}
-                home = metadata["labels"].get(HOME_LABEL, metadata["namespace"])
-                if FIELD_MANAGER in managers and home == self._namespace and not metadata.get("ownerReferences"):
-                    own.append((resource, metadata))
-        return own
+    def _remover(self) -> Remover:
+        return Remover(self._client, self.discovery, self._owner, self._report)
 
     async def adopt_claims(self, *, everywhere: bool = False, except_of: Collection[str] = ()) -> None:
         """Make the volume claims of the project's StatefulSets its own objects, so that they are found without them.
@@ -291,28 +252,12 @@ class Deployer:
             return (await self._client.list(resource, namespace, selection=selection))["items"] or []
         return []
 
-    async def cluster_wide_objects(self) -> list[str]:
-        """Return the names of the cluster-wide objects that have the project's label, as far as they can be listed."""
-        served = (await self.discovery.mapper()).preferred()
-        resources = [resource.type for resource in served if not resource.type.namespaced and "list" in resource.verbs]
-        lists = await asyncio.gather(*(self._list(resource, everywhere=True) for resource in resources))
-        return [
-            describe({**item, "kind": resource.kind})
-            for resource, listed in zip(resources, lists, strict=True)
-            for item in listed or ()
-            if _project_of(item) == self._project
-        ]
 
-    async def _list(self, resource: ResourceType, *, everywhere: bool) -> list[JSONObject] | None:
-        """List the project's objects of one kind; None if that is forbidden or its aggregated API is unavailable."""
-        selection = Selection(labels=self._selection.labels, metadata_only=True)
-        try:
-            listed = await self._client.list(resource, "" if everywhere else self._namespace, selection=selection)
-        except StatusError as error:
-            if error.code not in (HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE):
-                raise
-            return None
-        return listed["items"] or []
+def _is_deleted_with_project(resource: ResourceType, before: JSONObject | None, standing: Standing) -> bool:
+    """Whether a cluster-wide object gets the label that says so. One that holds others' data stays even if adopted."""
+    if before is None or (standing is Standing.OWN and HOME_LABEL in meta.labels(before)):
+        return True
+    return resource.kind not in DATA_KINDS and (standing is Standing.FOREIGN or is_made_by_dev(before))
 
 
 def _project_of(obj: JSONObject) -> str:
@@ -320,7 +265,7 @@ def _project_of(obj: JSONObject) -> str:
 
 
 def is_pruned(resource: ResourceType) -> bool:
-    """Whether objects of this kind are deleted with their project. Projects may share the others."""
+    """Whether objects of this kind always belong to one project, and end with it. Projects may share the others."""
     return resource.namespaced and resource.kind not in DATA_KINDS
 
 

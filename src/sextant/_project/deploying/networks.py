@@ -1,18 +1,41 @@
 """Labels a project's namespace with its Compose networks, by which cluster DNS and NetworkPolicies admit it."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from http import HTTPStatus
 
+import msgspec
+
+from sextant._docker.objects import Records
+from sextant._project.errors import missing_network
 from sextant._project.records import list_records
+from sextant.api._claim_names import object_name
 from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.lookup import ensure
 from sextant.client.resources import NAMESPACES, SERVICES
-from sextant.client.rest import RestClient
+from sextant.client.rest import RestClient, Selection
 
 logger = logging.getLogger("sextant.dev")
+
+_NETWORK_MODES = ("host", "none")
+"""The networks of the engine that a workload cannot join by name."""
+
+
+class _EngineNetwork(msgspec.Struct):
+    name: str
+
+
+async def require_networks(client: RestClient, names: Collection[str]) -> None:
+    """Raise unless each of the external networks exists: a project's service is on it, or Docker's engine has it."""
+    for name in sorted(set(names)):
+        on_network = Selection(labels=NETWORK_LABEL + object_name(name), metadata_only=True)
+        if (await client.list(SERVICES, selection=on_network))["items"]:
+            continue
+        networks = await Records(client, "network", _EngineNetwork).load()
+        if name in _NETWORK_MODES or all(network.name != name for network in networks):
+            raise missing_network(name)
 
 
 async def join_networks(client: RestClient, namespace: str, labels: Mapping[str, str]) -> None:

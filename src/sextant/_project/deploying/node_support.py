@@ -26,22 +26,24 @@ _OWNERS = (docker.FILE_OWNERS,)
 
 
 async def check_node_support(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
-    """Return warnings if a node would ignore annotations of ``objects``, or not separate their networks.
+    """Return warnings if a node would ignore annotations of ``objects``.
 
     Raises:
-        DevError: it would ignore an essential one.
+        DevError: it would ignore an essential one, or not separate their networks.
 
     """
-    return [*await _check_nodes(client, objects, layout), *_check_separation(objects)]
+    _require_separation(objects)
+    return await _check_nodes(client, objects, layout)
 
 
-def _check_separation(objects: Sequence[JSONObject]) -> list[str]:
-    """Warn if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
+def _require_separation(objects: Sequence[JSONObject]) -> None:
+    """Raise if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
     if not any(docker.annotation(obj, docker.BEST_EFFORT) for obj in objects) or is_loaded(BRIDGE_NETFILTER):
-        return []
-    loss = "every container of the cluster, also of another network or project, reaches all ports of these services"
-    remedy = f"'{to_type('doctor', '--fix')}' loads it"
-    return [f"networks are not separated: {loss}. The kernel module {BRIDGE_NETFILTER} is missing; {remedy}"]
+        return
+    raise DevError(
+        "nothing is deployed, as every container of the cluster would reach the services, whatever its network: "
+        f"the kernel module {BRIDGE_NETFILTER} is missing, and '{to_type('doctor', '--fix')}' loads it"
+    )
 
 
 async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:

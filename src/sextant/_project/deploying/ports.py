@@ -10,6 +10,7 @@ from sextant._docker.model.ports import TLS_PORTS, looks_like_registry
 from sextant._project.deploying.node_support import nodes_lend_ports
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import (
+    ANY_PORT_ANNOTATION,
     PROJECT_LABEL,
     PUBLISHES_ANNOTATION,
     describe,
@@ -19,7 +20,7 @@ from sextant._project.manifests.workloads import (
 from sextant.api._projects import EXACT_ANNOTATION, SERVICE_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import annotation
-from sextant.api.hostports import POLICY_NAMESPACE, Claim, local_udp_ports
+from sextant.api.hostports import POLICY_NAMESPACE, PRIVILEGED_PORT_OFFSET, Claim, local_udp_ports
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.apimachinery.status import StatusError
 from sextant.client._project_ports import release_idle_ports
@@ -39,6 +40,7 @@ from sextant.wire.dialer import open_stream
 _CLOSING_SECONDS = 30
 _FALLBACK_PORTS = range(8080, 8280)
 _SILENCE_SECONDS = 0.15
+_ANY_PORT_REMEDY = "--any-port lets the service take a free port"
 
 
 class Protocol(enum.Enum):
@@ -92,14 +94,15 @@ async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject], *, 
     deadline = client.clock.monotonic() + _CLOSING_SECONDS
     for port, protocol in freed:
         is_free = _is_free_for_udp if protocol == "udp" else _is_free_for_tcp
-        while not is_free(port) and client.clock.monotonic() < deadline:  # else another is chosen, with a warning
+        while not is_free(port) and client.clock.monotonic() < deadline:  # else it counts as taken
             await client.clock.sleep(0.05)
 
 
 class LocalPorts:
     """Allocates ports on 127.0.0.1, avoiding those used by other programs or by other LoadBalancer Services.
 
-    It gives out no port that is ``reserved``, or that the node would refuse by ``ownership``.
+    It gives out no port that is ``reserved``, or that the node would refuse by ``ownership``. With ``any_port``,
+    a free port will do for one that a Compose file names.
     """
 
     def __init__(
@@ -108,7 +111,10 @@ class LocalPorts:
         project: str,
         reserved: Collection[int] = (),
         ownership: Ownership | None = None,
+        *,
+        any_port: bool = False,
     ) -> None:
+        self._any_port = any_port
         self.warnings: list[str] = []
         """Why Services that were asked about get no port, and which get another."""
         self._ownership = ownership or Ownership()
@@ -163,10 +169,21 @@ class LocalPorts:
         return [port for port, holder in self._holders.items() if _key(holder) == _key(obj)]
 
     def note_move(self, name: str, wanted_by: JSONObject, wanted: int, chosen: int) -> None:
-        """Warn, with the reason, if the Service ``wanted_by`` of the workload ``name`` did not get its port."""
+        """Warn, with the reason, if the Service ``wanted_by`` of the workload ``name`` did not get its port.
+
+        Raises:
+            DevError: it must have that port.
+
+        """
         if chosen != wanted:
             reason = self._why_not(wanted, wanted_by).removeprefix(f"port {wanted}: ")
+            self.require_movable(wanted_by, f"{name} cannot be published at port {wanted}: {reason}")
             self.warnings.append(f"{name} is published at port {chosen} in place of {wanted}: {reason}")
+
+    def require_movable(self, obj: JSONObject, problem: str) -> None:
+        """Raise ``DevError`` with the ``problem`` if a Service must have the port that its Compose file names."""
+        if _names_its_port(obj) and not self._any_port:
+            raise DevError(f"{problem}; {_ANY_PORT_REMEDY}")
 
     def _why_not(self, port: int, wanted_by: JSONObject) -> str:
         if port < FIRST_UNPRIVILEGED_PORT:
@@ -184,11 +201,12 @@ class LocalPorts:
             raise PublishingRefusedError(f"{describe(wanted_by)} gets no port at localhost: {refusal}")
 
     @contextlib.contextmanager
-    def optional(self) -> Iterator[None]:
-        """Leave the block with a warning if the namespace may not publish ports."""
+    def optional(self, obj: JSONObject) -> Iterator[None]:
+        """Leave the block with a warning if the namespace may not publish ports, and the Service can do without."""
         try:
             yield
         except PublishingRefusedError as error:
+            self.require_movable(obj, str(error))
             self.warnings.append(str(error))
 
     def _is_replaced(self, holder: JSONObject, wanted_by: JSONObject) -> bool:
@@ -231,6 +249,21 @@ class LocalPorts:
                 return port
         self._require_publishing(wanted_by)
         raise DevError(f"neither the UDP port {declared} nor one from {_FALLBACK_PORTS[0]} is free")
+
+
+def _names_its_port(obj: JSONObject) -> bool:
+    return bool(annotation(obj, PUBLISHES_ANNOTATION)) and not annotation(obj, ANY_PORT_ANNOTATION)
+
+
+def refuse_privileged_ports(objects: Sequence[JSONObject]) -> None:
+    """Raise if a Compose file names a port of the machine that no Service gets."""
+    for obj in filter(_names_its_port, objects):
+        if (port := obj["spec"]["ports"][0]["port"]) < FIRST_UNPRIVILEGED_PORT:
+            raise DevError(
+                f"{annotation(obj, PUBLISHES_ANNOTATION)} cannot be published at port {port}, as a workload gets no "
+                f"port below {FIRST_UNPRIVILEGED_PORT}: --any-port takes {port + PRIVILEGED_PORT_OFFSET} or another "
+                "free one, and the containers of 'sextant dev --docker' can have it"
+            )
 
 
 def _tcp_claim(port: int, obj: JSONObject) -> Claim:
@@ -276,11 +309,12 @@ def _expose_udp(objects: Sequence[JSONObject], ports: LocalPorts) -> None:
     """Give the UDP ports of Compose services free ports at localhost. They are no endpoints, as none can be asked."""
     for obj in filter(publishes_at_localhost, objects):
         for declared, local in local_udp_ports(obj).items():
-            with ports.optional():
+            with ports.optional(obj):
                 obj["spec"]["ports"][0]["port"] = chosen = ports.choose_udp(local, obj)
                 if chosen != declared:
                     name = obj["metadata"]["annotations"][PUBLISHES_ANNOTATION]
                     reason = "privileged" if declared < FIRST_UNPRIVILEGED_PORT else "taken"
+                    ports.require_movable(obj, f"{name} cannot be published at UDP port {declared}, which is {reason}")
                     ports.warnings.append(f"{name} is published at UDP port {chosen}, as {declared} is {reason}")
 
 
@@ -291,7 +325,7 @@ def expose(
 
     Return the endpoints, the main one first. ``workloads`` are those that run the built images, by source name, the
     main one first. ``main_port`` is the localhost port requested for the main endpoint, if any. The manifests' own
-    LoadBalancers keep their ports, and those of a Compose file do if they are free. Every other workload with a port
+    LoadBalancers keep their ports, as do a Compose file's unless they may move. Every other workload with a port
     gets the Service ``NAME-localhost``. A namespace that may not publish ports gets no endpoint, which is an error only
     for ``main_port``.
     """
@@ -301,14 +335,14 @@ def expose(
     for obj in filter(_is_load_balancer, objects):
         for port in _published_ports(obj):
             if name := (obj["metadata"].get("annotations") or {}).get(PUBLISHES_ANNOTATION):
-                with ports.optional():
+                with ports.optional(obj):
                     obj["spec"]["ports"][0]["port"] = chosen = ports.choose_declared(port, obj)
                     endpoints.append(Endpoint(name, chosen, obj["spec"]["ports"][0].get("targetPort", port)))
                     ports.note_move(name, obj, port, chosen)
                 balancers.append(obj)
                 continue
             try:
-                with ports.optional():
+                with ports.optional(obj):
                     endpoints.append(Endpoint(obj["metadata"]["name"], ports.claim(port, obj), port))
                 balancers.append(obj)
             except PortInUseError as error:
@@ -326,7 +360,7 @@ def expose(
             added["metadata"]["namespace"] = workload["metadata"]["namespace"]
             added["metadata"]["annotations"] = {PUBLISHED_PORTS_ANNOTATION: ""}
             added["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
-            with contextlib.nullcontext() if main_port else ports.optional():
+            with contextlib.nullcontext() if main_port else ports.optional(added):
                 port = ports.claim(main_port, added) if main_port else ports.choose(target[1], added)
                 added["spec"]["ports"][0]["port"] = port
                 objects.append(added)

@@ -21,6 +21,8 @@ SYNC_ANNOTATION = _projects.SYNC_ANNOTATION
 Its value names the source folder and has a token that identifies the build.
 """
 HOME_LABEL = _projects.HOME_LABEL
+ANY_PORT_ANNOTATION = "sextant.dev/any-port"
+"""Marks the LoadBalancer of a Compose port that names no port of the machine."""
 PULLED_ANNOTATION = "sextant.dev/pulled"
 """Marks a workload that keeps its image even if a built one has the same name."""
 PORTS_LEFT_OUT = "ports at localhost are left out: add an Ingress or a LoadBalancer for what others shall reach"

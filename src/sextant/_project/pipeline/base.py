@@ -12,20 +12,22 @@ from pathlib import Path
 
 from sextant._project.builds.building import Artifact, input_snapshot
 from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
+from sextant._project.builds.release import Project, Release, read_project
 from sextant._project.builds.updates import UpdateRecorder
+from sextant._project.containers.demands import refuse_unmet
 from sextant._project.copy_back.application_data import ApplicationData
 from sextant._project.copy_back.declarations import Declarations
 from sextant._project.copy_back.fetched import FetchedFiles, keep_for_fetching
 from sextant._project.copy_back.salvaged import SalvagedFiles
 from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.networks import join_networks, leave_other_networks
+from sextant._project.deploying.networks import join_networks, leave_other_networks, require_networks
 from sextant._project.deploying.node_support import check_node_support
 from sextant._project.deploying.ports import (
     LocalPorts,
     expose,
     free_idle_ports,
     read_ownership,
+    refuse_privileged_ports,
 )
 from sextant._project.deploying.pulls import LoginPulls
 from sextant._project.deploying.remote_claims import remote_claims
@@ -33,7 +35,7 @@ from sextant._project.deploying.target import Target
 from sextant._project.errors import ending_with
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.assembly import assemble
-from sextant._project.pipeline.external_claims import share_client_volumes
+from sextant._project.pipeline.external_claims import require_external, share_client_volumes
 from sextant._project.pipeline.image_advice import missing_image_hints, replaced_images
 from sextant._project.pipeline.release_builder import ReleaseBuilder
 from sextant._project.sources.project import Source
@@ -42,7 +44,7 @@ from sextant._project.trust.approval import Approver
 from sextant._project.trust.review import review
 from sextant._project.trust.writable_mounts import approve_workloads, restrict_workloads
 from sextant._project.workloads.completion import follow_claims, for_review
-from sextant._project.workloads.required_mounts import require_mounts
+from sextant._project.workloads.requirements import require_demands
 from sextant.api._projects import EXTERNAL_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import FOLDER_USERS, annotation
@@ -51,6 +53,7 @@ from sextant.client.rest import RestClient
 from sextant.cluster._taken_files import taken_folder_warnings
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cri import _folder_users
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -85,7 +88,7 @@ class ProjectPipeline(abc.ABC):
             options, target, cache, self.updates, adds_ignored_data=copies_back and not target.registry
         )
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
-        self._deployer = Deployer(client, options.name, target.namespace)
+        self._deployer = Deployer(client, options.name, target.namespace, options.trust, self.progress)
         build_cache = target.layout.build_cache if copies_back else None
         self.data = ApplicationData(
             client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
@@ -171,7 +174,7 @@ class ProjectPipeline(abc.ABC):
 
     async def _check(self, release: Release, last: Release | None) -> None:
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
-        require_mounts(release.project.contents.compose, release.project.objects)
+        await self._require_demands(release.project)
         for warning in release.project.warnings:
             if not last or warning not in last.project.warnings:
                 self.progress(f"warning: {warning}")
@@ -186,10 +189,27 @@ class ProjectPipeline(abc.ABC):
             compose, is_strict = release.project.contents.compose, self.options.trust.is_strict
             translated = [obj for obj in release.project.objects if any(obj is own for own in compose.objects)]
             restrict_workloads(translated)
+            await self._deployer.ownership.require(release.project.objects)
             await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
             self._warn_once(await approve_workloads(self._approver, translated))
         if self.target.is_local:  # before the build, and again with what the images add
             await check_node_support(self.client, release.project.objects, self.target.layout)
+
+    async def _require_demands(self, project: Project) -> None:
+        """Raise unless the services can get what the Compose file demands. Whether a port is free shows only later."""
+        compose, built = project.contents.compose, {source.directory for source in project.sources}
+        require_demands(compose, project.objects)
+        builds = (build for build in project.contents.compose_builds if build.source.directory in built)
+        refuse_unmet(one for build in builds for one in build.unmet)
+        if not self.target.is_local:
+            await require_external(self.client, project, self.target.namespace, None)
+            return
+        if not self.options.any_port:
+            refuse_privileged_ports(project.objects)
+        await require_networks(self.client, [name for names in compose.external_networks.values() for name in names])
+        if compose.external_claims:
+            node = (load_settings(self.target.layout) or ClusterSettings()).effective_node_name
+            await require_external(self.client, project, self.target.namespace, node)
 
     async def _review(self, objects: list[JSONObject]) -> None:
         discovery, namespace = self._deployer.discovery, self.target.namespace
@@ -202,6 +222,7 @@ class ProjectPipeline(abc.ABC):
             release.pulled_configs = await self._pulls.configs(compose.pulled_images, compose.unpullable_images)
             self._warn_once(missing_image_hints(release, self.target))
         objects, servers = assemble(release, ports, self.options, self.target)
+        await self._deployer.ownership.require(objects)
         self._warn_once(release.warnings)
         self._warn_once(await asyncio.to_thread(_owner_warnings, objects))
         self._warn_once(release.notes, "note")
@@ -215,10 +236,11 @@ class ProjectPipeline(abc.ABC):
             await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]
-            local_ports = LocalPorts(services, self.options.name, ownership=ownership)
+            local_ports = LocalPorts(services, self.options.name, ownership=ownership, any_port=self.options.any_port)
             release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
             self._warn_once(local_ports.warnings)
         await self._adapt(release, objects)
+        await self._deployer.ownership.require(objects)  # with those that were just added
         if folders := self._copied_folders(release):
             await asyncio.to_thread(self.salvaged.request, objects, folders)
             if self.target.is_local and not self._is_salvaged:

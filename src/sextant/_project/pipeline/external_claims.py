@@ -77,11 +77,16 @@ def _made_by(objects: Sequence[JSONObject], names: set[str]) -> set[str]:
     return {name for name in names if name in declared or name.rstrip(string.digits) in prefixes}
 
 
-async def require_external(client: RestClient, project: "Project", namespace: str, node: str = "") -> None:
-    """Raise unless each external volume that the project mounts has a claim: here, in ``default``, or of a project."""
+async def require_external(client: RestClient, project: "Project", namespace: str, node: str | None = "") -> None:
+    """Raise unless each external volume that the project mounts has a claim: here, in ``default``, or of a project.
+
+    ``node`` is the local cluster's. In another cluster it is None, and only a claim in ``namespace`` counts.
+    """
     mounted = {meta.name(obj) for obj in project.objects if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind}
     for name in sorted(mounted & project.contents.compose.external_claims):
-        if not await find_external(client, name, namespace, node):
+        if node is not None:
+            await find_external(client, name, namespace, node)
+        if not await find(client, PERSISTENTVOLUMECLAIMS, name, namespace):
             raise missing_external(name, namespace)
 
 

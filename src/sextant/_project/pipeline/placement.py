@@ -13,6 +13,7 @@ from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project, read_project
 from sextant._project.copy_back.left_files import list_holders
 from sextant._project.deploying.applying import Deployer, is_pruned
+from sextant._project.deploying.ownership import Owner
 from sextant._project.deploying.target import Target
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
@@ -125,7 +126,7 @@ class Placer:
                 raise _refusal(f"{reference}, and {conflict}", self._namespace, self._options)
             if own:
                 await delete_record(self._client, own)
-        await ensure(self._client, NAMESPACES, {"metadata": {"name": record.namespace}})
+        await ensure(self._client, NAMESPACES, Owner(name, record.namespace).new_namespace(record.namespace))
         record = replace(record, folder=self._folder, object_names=frozenset(objects))
         # With Compose's name, what 0.2.0's `dev --name` has made would look like a project of `compose -p`.
         is_named_by_dev = (
@@ -218,7 +219,7 @@ class Placer:
                 continue
             if (owner := meta.labels(live).get(workloads.PROJECT_LABEL)) and owner != self._options.name:
                 return f"{name} belongs to the project {owner}"
-            # A manifest's object may have been applied by hand before, and is adopted. A Compose service's was not.
+            # A manifest's object may have been applied by hand before, and can be adopted. A Compose service's was not.
             if not owner and name in generated and not (self._is_fixed or own):
                 return f"{name} exists outside any project"
         return ""

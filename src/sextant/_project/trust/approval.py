@@ -24,7 +24,11 @@ class Trust:
     allowed_paths: tuple[Path, ...] = ()
     approves_all: bool = False
     is_strict: bool = False
-    """Whether to refuse what would otherwise be asked about, or done with a warning."""
+    """Whether the project needs an approval to write its own folder, and its build code a sandbox."""
+    adopts: bool = False
+    """Whether the project may overwrite the existing objects that have the names of its own."""
+    yes_flag: str = "--yes"
+    """How the command is given ``approves_all``, for messages."""
     confirm: Confirm | None = None
     """None if there is no terminal."""
 
@@ -64,9 +68,8 @@ class Approver:
         digest = self._digest(Concern({"action": action}, ""))
         if self.trust.approves_all or self._is_approved(digest):
             return True
-        if self.trust.is_strict or not self.trust.confirm:
-            remedy = "answer once at a terminal" + " without --strict" * self.trust.is_strict
-            self._progress(f"warning: build code may not {action}: {remedy}, or add --yes")
+        if not self.trust.confirm:
+            self._progress(f"warning: build code may not {action}: {self._remedy}")
             return False
         if not await self.trust.confirm(f"May the build code of {self._project} and its dependencies {action}?"):
             return False
@@ -78,7 +81,7 @@ class Approver:
         if self.trust.approves_all or self.has_approved(concern):
             self._progress(f"note: {concern}")
             return True
-        if self.trust.is_strict or not self.trust.confirm:
+        if not self.trust.confirm:
             return False
         self._progress(f"warning: {concern}")
         if is_granted := await self.trust.confirm("This can give the project control of this machine. Allow it?"):
@@ -89,13 +92,11 @@ class Approver:
     def has_approved(self, concern: Concern) -> bool:
         return self._is_approved(self._digest(concern))
 
-    async def decide(self, concerns: Sequence[Concern], *, refuses_unattended: bool = False) -> None:
+    async def decide(self, concerns: Sequence[Concern]) -> None:
         """Name each concern that is new, and return if the objects may be applied.
 
-        Without a terminal they may, with a warning, unless the user is strict or ``refuses_unattended`` is set.
-
         Raises:
-            DevError: they may not.
+            DevError: the user has said no, or cannot be asked.
 
         """
         pending = {}
@@ -108,23 +109,22 @@ class Approver:
                 self._progress(f"{'warning' if is_pending else 'note'}: {concern}")
             self._told.add((digest, concern.reason))
         if pending and not self.trust.approves_all:
-            await self._ask(pending, refuses_unattended=refuses_unattended)
+            await self._ask(pending)
         self._approved |= pending.keys()
 
-    async def _ask(self, pending: dict[str, str], *, refuses_unattended: bool) -> None:
+    async def _ask(self, pending: dict[str, str]) -> None:
         names, confirm = ", ".join(dict.fromkeys(pending.values())), self.trust.confirm
-        if self.trust.is_strict or (refuses_unattended and not confirm):
-            remedy = "answer at a terminal without --strict" if self.trust.is_strict else "answer at a terminal"
-            raise DevError(f"nothing is applied, for lack of an approval of {names}: {remedy}, or add --yes")
+        refusal = f"nothing is applied, for lack of an approval of {names}"
         if not confirm:
-            self._progress(
-                f"warning: applying {names} without approval, as there is no terminal: --strict refuses that"
-            )
-        elif not await confirm(f"This can give the project control of the cluster or this machine. Apply {names}?"):
-            raise DevError(f"nothing is applied, for lack of an approval of {names}")
-        else:
-            self._record(pending)
-            self.has_asked = True
+            raise DevError(f"{refusal}: {self._remedy}")
+        if not await confirm(f"This can give the project control of the cluster or this machine. Apply {names}?"):
+            raise DevError(refusal)
+        self._record(pending)
+        self.has_asked = True
+
+    @property
+    def _remedy(self) -> str:
+        return f"answer once at a terminal, or add {self.trust.yes_flag}"
 
     def remember(self, concern: Concern) -> None:
         """Record an approval of what the user has made."""

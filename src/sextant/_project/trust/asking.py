@@ -3,26 +3,22 @@
 import asyncio
 import os
 import sys
-from pathlib import Path
 from typing import Any
 
 from sextant._project.trust.approval import Trust
-from sextant.foundation._reporting import show
+from sextant.foundation._consent import can_ask, is_yes, show_question
+
+_FLAGS = ("allowed_paths", "approves_all", "is_strict", "adopts")
 
 
 def take_trust(flags: dict[str, Any]) -> Trust:
-    """Remove the values of ``trust_options`` from a command's ``flags``, and return them."""
-    given = {name: flags.pop(name) for name in ("allowed_paths", "approves_all", "is_strict") if name in flags}
-    return trust_at_terminal(**given)
+    """Remove the values that ``Trust`` has from a command's ``flags``, and return them."""
+    return trust_at_terminal(**{name: flags.pop(name) for name in _FLAGS if name in flags})
 
 
-def trust_at_terminal(
-    allowed_paths: tuple[Path, ...] = (), *, approves_all: bool = False, is_strict: bool = False
-) -> Trust:
+def trust_at_terminal(**given: Any) -> Trust:
     """Return the trust that flags give. The rest is asked at the terminal, if there is one."""
-    has_terminal = sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
-    confirm = _confirm if has_terminal else None
-    return Trust(allowed_paths=allowed_paths, approves_all=approves_all, is_strict=is_strict, confirm=confirm)
+    return Trust(**given, confirm=_confirm if can_ask() else None)
 
 
 async def _confirm(question: str) -> bool:
@@ -31,10 +27,10 @@ async def _confirm(question: str) -> bool:
 
     terminal, loop, is_answered = sys.stdin.fileno(), asyncio.get_running_loop(), asyncio.Event()
     termios.tcflush(terminal, termios.TCIFLUSH)
-    show(f"{question} [y/N] ", err=True, nl=False)
+    show_question(question)
     loop.add_reader(terminal, is_answered.set)
     try:
         await is_answered.wait()
     finally:
         loop.remove_reader(terminal)
-    return os.read(terminal, 1024).strip().lower() in (b"y", b"yes")
+    return is_yes(os.read(terminal, 1024).decode(errors="replace"))

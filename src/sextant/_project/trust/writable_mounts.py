@@ -1,8 +1,7 @@
 """The approval that lifts the restrictions of a writable bind mount, which ``runtime.spec.shared_folders`` has.
 
-Only a service whose file asks for capabilities can get it. It runs without the approval too, so the question is only
-put after another one: a project that starts without a question keeps doing so. Scripts have long passed ``--yes`` for
-other privileges, so that flag gives this one only to a service whose ``cap_add`` names ``SETFCAP`` or ``MKNOD``.
+A service whose ``cap_add`` names ``SETFCAP`` or ``MKNOD`` does not start without it. Another that asks for capabilities
+may need it too. That one runs without, so it is only offered the approval after another question, and not by ``--yes``.
 """
 
 from collections.abc import Collection, Iterable
@@ -23,7 +22,7 @@ async def approve_container(
 ) -> list[str]:
     """Lift the restrictions in the ``extension`` of a service's containers if it is approved. Return the warnings."""
     if not await _is_granted(approver, {"kind": "Service", "metadata": {"name": name}, "spec": definition}, added):
-        return [_refusal(name, added, f"run 'sextant compose --yes up --force-recreate {name}'")]
+        return [_refusal(name, f"run 'sextant compose --yes up --force-recreate {name}'")]
     section(extension, "PodAnnotations")[UNRESTRICTED_FOLDERS] = "true"
     return []
 
@@ -45,7 +44,7 @@ async def approve_workloads(approver: Approver, workloads: Iterable[JSONObject])
         if await _is_granted(approver, workload, added):
             section(template, "metadata", "annotations")[UNRESTRICTED_FOLDERS] = "true"
         else:
-            warnings.append(_refusal(workload["metadata"]["name"], added, "add --yes"))
+            warnings.append(_refusal(workload["metadata"]["name"], "add --yes"))
     approver.has_asked = False  # a later round of the watch loop does not ask again
     return warnings
 
@@ -63,16 +62,18 @@ def _added_capabilities(template: JSONObject) -> list[str]:
     return list((context.get("capabilities") or {}).get("add") or ())
 
 
-def _refusal(service: str, added: Collection[str], remedy: str) -> str:
-    first_step = "" if names_withheld(added) else "list SETFCAP in its cap_add, and "
+def _refusal(service: str, remedy: str) -> str:
     return (
         f"service {service}: a writable bind mount takes away SETFCAP, MKNOD and the set-user-ID bit. "
-        f"If it needs them, {first_step}{remedy}"
+        f"If it needs them, list SETFCAP in its cap_add, and {remedy}"
     )
 
 
 async def _is_granted(approver: Approver, subject: JSONObject, added: Collection[str]) -> bool:
     # The extra key keeps this approval apart from the one of the subject's other privileges.
     concern = Concern(subject | {"approval": UNRESTRICTED_FOLDERS}, _REQUEST, needs_approval=True)
-    may_grant = names_withheld(added) if approver.trust.approves_all else approver.has_asked
+    if names_withheld(added):
+        await approver.decide([concern])
+        return True
+    may_grant = approver.has_asked and not approver.trust.approves_all
     return (may_grant or approver.has_approved(concern)) and await approver.grants(concern)

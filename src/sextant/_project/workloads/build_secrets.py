@@ -1,6 +1,6 @@
 """Reads a service's ``build.secrets`` and ``build.ssh``.
 
-What cannot be had is left out with a warning, since the Dockerfile says whether a step requires it.
+An unset variable or an absent SSH agent is left out with a warning, as the Dockerfile says if a step requires it.
 """
 
 import os
@@ -22,11 +22,16 @@ def take_secrets(service: Service, model: Model, boundary: Boundary) -> BuildSec
     for entry in service.take("build.secrets", ()):
         key = entry.pop("source")
         name = entry.pop("target", "") or key
+        variable = model.document["secrets"][key].get("environment")
+        if variable and variable not in model.variables:
+            service.warn(f"ignoring the build secret {key}: the variable {variable} is not set", "build.secrets")
+            continue
         try:
             values[name] = _read(key, model, boundary)
         except DevError as error:
-            service.warn(f"ignoring the build secret {key}: {error}", "build.secrets")
-        service.warn_of_unread(entry, "build.secrets.")
+            service.refuse(f"the build secret {key}: {error}", "build.secrets")
+        if entry:  # as in Docker, where the Dockerfile's mount has the owner and the mode
+            service.warn(f"ignoring build.secrets.{', build.secrets.'.join(sorted(entry))}", "build.secrets")
     for entry in service.take("build.ssh", ()):
         try:
             ssh |= parse_ssh([entry])
@@ -38,8 +43,6 @@ def take_secrets(service: Service, model: Model, boundary: Boundary) -> BuildSec
 def _read(key: str, model: Model, boundary: Boundary) -> bytes:
     definition = model.document["secrets"][key]
     if variable := definition.get("environment"):
-        if variable not in model.variables:
-            raise DevError(f"the variable {variable} is not set")
         return os.fsencode(model.variables[variable])
     if "file" not in definition:
         raise DevError("it is external")

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
+from sextant._project.containers.demands import Unmet
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sources.languages.folder import Folder
@@ -25,14 +26,18 @@ def build_source(
     boundary: Boundary,
     warnings: list[ComposeWarning] | None = None,
     model: Model | None = None,
+    unmet: list[Unmet] | None = None,
 ) -> Source:
     """Return the source folder of a model's ``service`` that has a ``build``, without its bind mounts.
 
-    What the build and its watch rules ignore is added to ``warnings``. Secrets are read only with the ``model``.
+    What the build and its watch rules ignore is added to ``warnings``, and what they cannot get to ``unmet``.
+    Secrets are read only with the ``model``.
     """
     built = Service(name, resource_name(name), copy.deepcopy(service), [] if warnings is None else warnings)
     source = take_source(built, boundary, model)
-    built.warn_of_unread(built.unread["build"], "build.")
+    built.settle_unread(built.unread["build"], "build.")
+    if unmet is not None:
+        unmet += built.unmet
     return source
 
 
@@ -143,4 +148,4 @@ def take_watch_rules(service: Service, boundary: Boundary) -> Iterator[WatchRule
             path.resolve(), WatchAction(rule.pop("action")), rule.pop("target", ""), ignore, include, command
         )
         rule.pop("initial_sync", None)  # each run begins with an image of the present files
-        service.warn_of_unread(rule, "develop.watch.")
+        service.settle_unread(rule, "develop.watch.")

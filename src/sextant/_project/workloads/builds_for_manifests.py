@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from sextant._project.compose_file.loading import Model
+from sextant._project.containers.demands import Unmet
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
 from sextant._project.sources.boundary import Boundary
@@ -19,6 +20,7 @@ class ComposeBuild:
     source: Source
     image: str
     has_bind_mounts: bool
+    unmet: Sequence[Unmet] = ()
 
 
 def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], list[ComposeWarning]]:
@@ -29,9 +31,10 @@ def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], l
         if "build" in service:
             image = workloads.image_name({"image": service.get("image") or f"{model.document['name']}-{name}"})
             has_bind_mounts = any(mount["type"] == "bind" for mount in service.get("volumes", ()))
+            unmet: list[Unmet] = []
             try:
-                source = build_source(name, service, boundary, warnings, model)
-                builds.append(ComposeBuild(source, image, has_bind_mounts))
+                source = build_source(name, service, boundary, warnings, model, unmet)
+                builds.append(ComposeBuild(source, image, has_bind_mounts, unmet))
             except DevError as error:
                 text = f"the image {service.get('image', name)} has no build in the Compose file: {error}"
                 warnings.append(ComposeWarning(text, name, ["build"]))

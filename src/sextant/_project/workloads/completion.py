@@ -6,7 +6,7 @@ choose the workloads' node, and prepare them for the review of their privileges.
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -15,7 +15,6 @@ from sextant._project.manifests import workloads
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.workloads import docker_view, volumes
 from sextant._project.workloads.health import add_health_probes, limit_start
-from sextant._project.workloads.isolation import INTERNAL_LABELS
 from sextant._project.workloads.service import fill_from_image
 from sextant._project.workloads.translation import ImageDependentSettings, Translation
 from sextant.api import docker_annotations
@@ -70,47 +69,32 @@ def complete(
             _ask_for_docker_network(template)
             docker_view.add_image(obj, config)
             workloads.keep_files(obj, container)
-        if not settings.has_restart_policy:
-            warnings += _choose_restarts(name, template, config)
         for other, read_only in [*settings.volumes_from.items(), (name, False)]:
             owner = translation.deferred[other]
             claims = _add_image_volumes(obj, owner, config_of(owner) or {}, is_local=bool(node), read_only=read_only)
             objects += [claim for claim in claims if claim not in objects]
         volumes.keep_one_writer(obj)
-        if settings.is_internal:
-            workloads.section(template, "metadata", "labels").update(INTERNAL_LABELS)
         read_only_paths = {one["mountPath"] for one in container.get("volumeMounts", ()) if "readOnly" in one}
         if read_only_paths.intersection(_ABOVE_TOKEN):
             template["spec"]["automountServiceAccountToken"] = False
-        warnings += [f"service {name}: {text}" for text in _place(template, settings, node)]
+        if settings.gateway_names and node:
+            alias = {"ip": node.gateway, "hostnames": settings.gateway_names}
+            template["spec"]["hostAliases"] = [*template["spec"].get("hostAliases", ()), alias]
         templates.append((template, config))
     if node and node.is_rootless:
         _name_folder_users(templates)
     return warnings
 
 
-def _choose_restarts(name: str, template: JSONObject, config: JSONMapping) -> list[str]:
-    """Have a service without ``restart`` always run again if it is a server. Return the warning for any other."""
-    if runs_the_images_server(template["spec"]["containers"][0], config):
-        workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)
-    elif docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED):
-        return [f"service {name}: it has no 'restart', but unlike in Compose it runs again if it fails"]
-    return []
-
-
 def restart_notes(translation: Translation, objects: Sequence[JSONObject], node: LocalNode | None) -> list[str]:
-    """Name the services that run again although they have no ``restart``, except those that ``complete`` warns of."""
-    names = []
-    for obj in _own_workloads(translation, objects):
-        name = obj["metadata"]["name"]
-        may_complete = docker_annotations.annotation(obj["spec"]["template"], docker_annotations.STAYS_COMPLETED)
-        always_restarts = obj["kind"] == "Deployment" and not may_complete
-        if always_restarts and not translation.deferred[name].has_restart_policy:
-            names.append(name)
-    if translation.is_exact or not names:
+    """Name the services that another cluster than the local one runs again, although they have no ``restart``."""
+    deployments = (
+        obj["metadata"]["name"] for obj in _own_workloads(translation, objects) if obj["kind"] == "Deployment"
+    )
+    names = [name for name in deployments if not translation.deferred[name].has_restart_policy]
+    if node or not names:
         return []
-    remedy = '; restart: "no" prevents that' if node else ""
-    return [f"unlike in Compose, a service without 'restart' runs again when it ends ({', '.join(names)}){remedy}"]
+    return [f"unlike in Compose, a service without 'restart' runs again when it ends ({', '.join(names)})"]
 
 
 def _ask_for_docker_network(template: JSONObject) -> None:
@@ -217,15 +201,6 @@ def _add_image_volumes(
                 claim["metadata"]["namespace"] = obj["metadata"]["namespace"]
             claims.append(claim)
     return claims
-
-
-def _place(template: JSONObject, settings: ImageDependentSettings, node: LocalNode | None) -> Iterator[str]:
-    """Adapt a pod to the node, and yield warnings."""
-    pod = template["spec"]
-    if settings.gateway_names and node:
-        pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": settings.gateway_names}]
-    elif settings.gateway_names:
-        yield f"ignoring extra_hosts {', '.join(settings.gateway_names)}: host-gateway needs the local cluster"
 
 
 def _can_write_project(template: JSONMapping) -> bool:

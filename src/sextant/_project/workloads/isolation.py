@@ -10,13 +10,10 @@ from collections.abc import Iterable, Iterator
 from sextant._project.containers import protections
 from sextant._project.containers.model import Fields, translate_service
 from sextant._project.containers.protections import network_labels, shared_keys
-from sextant._project.workloads.volumes import object_name
 from sextant.api._project_names import ONE_OFF_LABEL, resource_name
 from sextant.api.docker_annotations import BEST_EFFORT
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
-INTERNAL_LABELS = {"sextant.dev/internal": "true"}
-"""On the pods of a workload whose networks are all ``internal``."""
 _NAME_LABEL = "app.kubernetes.io/name"
 
 
@@ -45,18 +42,9 @@ def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact
         yield {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
-def is_internal(document: JSONMapping, key: str) -> bool:
+def _is_internal(document: JSONMapping, key: str) -> bool:
     networks = document["services"][key].get("networks", ())
     return bool(networks) and all(document["networks"][network].get("internal") for network in networks)
-
-
-def internal_policy(project: str) -> JSONObject:
-    """Return the policy that lets the pods with ``INTERNAL_LABELS`` reach only pods, their node and name servers."""
-    lookups = {"ports": [{"port": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]}
-    egress = [{"to": [{"namespaceSelector": {}}]}, lookups]
-    spec = {"podSelector": {"matchLabels": dict(INTERNAL_LABELS)}, "policyTypes": ["Egress"], "egress": egress}
-    metadata = {"name": f"{object_name(project)}-internal", "annotations": {BEST_EFFORT: "true"}}
-    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
 def refusal_of_workload(document: JSONMapping, key: str, model: Fields) -> str:
@@ -65,10 +53,12 @@ def refusal_of_workload(document: JSONMapping, key: str, model: Fields) -> str:
         return protections.describe_unprotected(key, lacking)
     if _has_guarded_network(model, document):
         lacking.append(f"network_mode {model.get('HostConfig.NetworkMode')}")
+    if _is_internal(document, key):
+        lacking.append("networks that are all internal")
     for text in model.get("HostConfig.SecurityOpt", ()):
         kind, profile = protections.split_security_option(text)
         is_enforced = kind == "seccomp" or (kind == "apparmor" and protections.has_apparmor())
-        if is_enforced and profile not in ("unconfined", "docker-default"):
+        if is_enforced and profile not in ("unconfined", "docker-default", "builtin"):
             lacking.append(f"security_opt {text}")
     remedy = "a Deployment cannot have that, but the containers of 'sextant compose up' can, after a 'down'"
     return f"{protections.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
@@ -81,4 +71,4 @@ def _has_guarded_network(model: Fields, document: JSONMapping) -> bool:
         return kind in ("none", "disabled", "container")
     other = translate_service(document["services"][name])
     may_filter = bool(other.get("HostConfig.CapAdd") or other.get("HostConfig.Privileged"))
-    return may_filter or is_internal(document, name) or _has_guarded_network(other, document)
+    return may_filter or _is_internal(document, name) or _has_guarded_network(other, document)

@@ -11,8 +11,6 @@ from sextant.api import docker_annotations
 from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
 
-RESTARTS_AFTER_SUCCESS = "restart is approximated: a container that exits with 0 is started again"
-
 
 def take_replicas(service: Service) -> int:
     replicas = replica_count(service.unread)
@@ -42,7 +40,7 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
         if is_local:
             _ask_for_policy(service, policy)
         else:
-            _warn_of_policy(service, policy)
+            _refuse_policy(service, policy)
     if lookup(service.unread, "deploy.mode") in ("replicated", "replicated-job"):
         service.take("deploy.mode")
     workload["metadata"] = {
@@ -73,28 +71,19 @@ def _deployment(service: Service, replicas: int) -> JSONObject:
 
 
 def _ask_for_policy(service: Service, policy: JSONObject) -> None:
-    """Have the node obey a restart policy. Without one, ``dev`` retries a service that has started too early."""
-    annotation = restarts.restart_annotation(policy)
-    if not annotation:
-        if policy["MaximumRetryCount"]:
-            service.warn(
-                "ignoring max_attempts, which limits only the condition on-failure",
-                "deploy.restart_policy.max_attempts",
-            )
-        return
-    if policy["Name"] or service.is_exact:
+    """Have the node obey a restart policy. Under ``dev``, a service that has ended runs again when the node starts."""
+    if annotation := restarts.restart_annotation(policy):
         service.annotate(docker_annotations.RESTART, annotation)
-    # Nothing tells whether one without a port is a worker or does one thing and ends, so both must work.
-    if not service.is_exact and (policy["Name"] or "readinessProbe" not in service.container):
-        service.annotate(docker_annotations.STAYS_COMPLETED)
+        if not service.is_exact:
+            service.annotate(docker_annotations.STAYS_COMPLETED)
+    elif policy["MaximumRetryCount"]:
+        service.refuse("max_attempts, which limits only the condition on-failure", "deploy.restart_policy.max_attempts")
 
 
-def _warn_of_policy(service: Service, policy: JSONObject) -> None:
-    keys = service.model.keys_of("HostConfig.RestartPolicy")
-    if policy["Name"] == "no" or policy["MaximumRetryCount"]:
-        service.warn("restart is approximated: a container that fails is started again, without a limit", *keys)
-    if policy["Name"] in ("no", "on-failure"):
-        service.warn(RESTARTS_AFTER_SUCCESS, *keys)
+def _refuse_policy(service: Service, policy: JSONObject) -> None:
+    if policy["Name"] in ("no", "on-failure") or policy["MaximumRetryCount"]:
+        key = service.model.keys_of("HostConfig.RestartPolicy")[-1]
+        service.refuse(f"{key} {policy['Name']}: only the local cluster leaves a Deployment's container ended", key)
 
 
 def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:

@@ -19,7 +19,7 @@ from sextant._project.containers.mount_rules import MAX_FILE_BYTES
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.workloads import docker_view, volumes
-from sextant._project.workloads.service import Part, Service, fill_from_image, list_in_annotation, unread_keys
+from sextant._project.workloads.service import Part, Service, fill_from_image, list_in_annotation
 from sextant.api import docker_annotations
 from sextant.api._projects import VOLUME_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
@@ -52,8 +52,8 @@ class Mounter:
 
     ``files`` are those that were copied into objects. ``bind_mounts`` has, by service key, each mounted path of this
     machine with its path in the container, and ``written`` those of the paths that containers can write.
-    ``external_claims`` are the names of the claims of ``external`` volumes. A service with a mount in ``missing`` must
-    not be started; that list stays empty for other clusters than the local one.
+    ``external_claims`` are the names of the claims of ``external`` volumes. ``missing`` has the writable mounts that
+    are refused; that list stays empty for other clusters than the local one.
     """
 
     def __init__(self, model: Model, boundary: Boundary, warnings: list[ComposeWarning], *, is_local: bool) -> None:
@@ -78,13 +78,13 @@ class Mounter:
         self._mount_others(service)
         for hidden in (mount for mount in lasting if mount not in _mounts(service)):
             problem = f"the mount at {hidden['mountPath']}, where a secret or config is mounted too"
-            self._leave_out(service, hidden["mountPath"], problem, read_only="readOnly" in hidden)
+            self._refuse(service, hidden["mountPath"], problem, read_only="readOnly" in hidden)
 
     def _mount(self, service: Service, mount: _Mount, replicas: int) -> None:
         target, read_only = mount.target, mount.is_read_only
         if not target.startswith("/") or target == "/":
             problem = f"the mount at {target!r}, which must be an absolute path other than /"
-            self._leave_out(service, target, problem, read_only=read_only)
+            self._refuse(service, target, problem, read_only=read_only)
             return
         if mount.kind == "volume":
             self._volume(service, mount, replicas)
@@ -95,9 +95,9 @@ class Mounter:
             _tmpfs(service, target, mount.take_field("TmpfsOptions.SizeBytes", 0), read_only=read_only)
         else:
             problem = f"the mount at {target}, which has the type {mount.kind}"
-            self._leave_out(service, target, problem, read_only=read_only or mount.kind == "image")
+            self._refuse(service, target, problem, read_only=read_only or mount.kind == "image")
             return
-        service.warn_of_unread(mount.unread, "volumes.")
+        service.settle_unread(mount.unread, "volumes.", mount.model.table)
 
     def _mount_others(self, service: Service) -> None:
         """Mount what other fields than ``Mounts`` ask for."""
@@ -109,13 +109,9 @@ class Mounter:
             for file in service.take_field(field, ()):
                 self._file(service, kind, Part(file))
 
-    def _leave_out(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
-        service.warn(f"ignoring {problem}", "volumes")
-        if not read_only:
-            self._note_missing(service, target, problem)
-
-    def _note_missing(self, service: Service, target: str, problem: str) -> None:
-        if self._is_local:
+    def _refuse(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
+        service.refuse(problem, "volumes")
+        if self._is_local and not read_only:
             self.missing.append(MissingMount(service.key, target, problem))
 
     def _mounts_of(self, service: Service) -> list[_Mount]:
@@ -125,7 +121,7 @@ class Mounter:
         for text in own.get("HostConfig.VolumesFrom", ()):
             if text.partition(":")[0] not in declared:
                 problem = f"volumes_from {text}, which is not a service of the project"
-                self._leave_out(service, "", problem, read_only=text.endswith(":ro"))
+                self._refuse(service, "", problem, read_only=text.endswith(":ro"))
         mounts = []
         for key, is_read_only in reversed(volumes.volumes_from(service.key, declared).items()):
             theirs = translate_service(declared[key]).get("HostConfig.Mounts", ())
@@ -145,19 +141,19 @@ class Mounter:
                 may_create = _take_bind_options(mount)
                 self._bind(service, folder / sub_path, target, read_only=not is_writable, may_create=may_create)
                 return
-            if rules.is_stored_elsewhere(definition) and is_writable:
-                self._note_missing(service, target, rules.STORED_ELSEWHERE.format(key=key))
+            if rules.is_stored_elsewhere(definition):
+                self._refuse(service, target, rules.STORED_ELSEWHERE.format(key=key), read_only=not is_writable)
+            elif definition.get("driver_opts"):
+                service.refuse(f"the driver_opts of the volume {key}: a workload lacks them", "volumes")
             full_name = definition.pop("name")
             volume = volumes.claimed_volume(volumes.object_name(full_name))
             if definition.get("external"):
                 self.external_claims.add(volume["name"])
-                if service.is_exact:  # a missing one is refused, so there is nothing to warn of
-                    del definition["external"]
             claim = volumes.claim(volume["name"])
             if self._is_local:
                 claim["metadata"]["annotations"] = {VOLUME_ANNOTATION: full_name}
-            if self._add(claim, full_name):
-                self._warn_of_definition(f"volume {key}", definition)
+            if self._add(claim, full_name) and definition.get("labels"):
+                self._warnings.append(ComposeWarning(f"volume {key}: ignoring labels"))
         elif is_built and not self._is_local and volumes.holds_dependencies(target):
             return  # it keeps the image's files from being hidden by a bind mount, and there is none
         else:
@@ -170,14 +166,6 @@ class Mounter:
             fill_from_image(service.template, volume)
         elif is_filled:
             self._warnings.append(ComposeWarning("only the local cluster fills a new volume with the image's files"))
-
-    def _warn_of_definition(self, subject: str, definition: JSONObject) -> None:
-        if definition.pop("external", False):
-            self._warnings.append(ComposeWarning(f"{subject}: external: unless its claim exists, it starts empty"))
-        if definition.get("driver") == "local":
-            del definition["driver"]
-        if keys := list(unread_keys(definition)):
-            self._warnings.append(ComposeWarning(f"{subject}: ignoring {', '.join(keys)}"))
 
     def _add(self, obj: JSONObject, owner: object) -> bool:
         """Add an object unless it is there, and return whether it is new. ``owner`` is what it stands for."""
@@ -199,8 +187,11 @@ class Mounter:
         try:
             self._boundary.check(source, "the path")
         except OutsideProjectError as error:
-            subject, holds_data = rules.describe_outside(source, target)
-            self._leave_out(service, target, f"{subject}: {error}", read_only=read_only or not holds_data)
+            subject, is_required = rules.describe_outside(source, target)
+            if is_required:
+                self._refuse(service, target, f"{subject}: {error}", read_only=read_only)
+            else:
+                service.warn(f"ignoring {subject}: {error}", "volumes")
             return
         source = source.resolve()
         if not may_create and not os.path.lexists(source):
@@ -213,9 +204,7 @@ class Mounter:
             self._mount_content(service, _secret(name, self._read(source)), source, target, rules.mode_of(source))
             service.warn(f"{target} is a read-only copy of {source}, as bind mounts need the local cluster", "volumes")
         else:
-            service.warn(
-                f"ignoring the bind mount of {source} at {target}, as bind mounts need the local cluster", "volumes"
-            )
+            service.refuse(f"the bind mount of {source} at {target}: bind mounts need the local cluster", "volumes")
 
     def _share(self, service: Service, source: Path, target: str, *, read_only: bool) -> None:
         """Mount a path as a subPath of the outermost folder that is allowed, which no container can swap for a link."""
@@ -243,7 +232,7 @@ class Mounter:
         try:
             self._boundary.check(path, "the path")
         except OutsideProjectError as error:
-            service.warn(f"ignoring {subject}: {error}", kind)
+            service.refuse(f"{subject}: {error}", kind)
             return False
         return True
 
@@ -255,8 +244,10 @@ class Mounter:
         target = file_target(kind, file.model)
         mode, full_name = rules.READABLE, definition.pop("name")
         if definition.get("external"):
-            service.warn(f"ignoring {subject}, which is external", kind)
+            service.refuse(f"{subject}: only Swarm has external ones, so give it a file", kind)
             return
+        for name in filter(definition.get, ("driver", "template_driver")):
+            service.refuse(f"the {name} of {subject}: only Swarm has it", kind)
         if "file" in definition:
             path = Path(definition.pop("file"))
             if not self._is_allowed(service, kind, path, subject):
@@ -273,32 +264,26 @@ class Mounter:
             content = definition.pop("content").encode()
         name = volumes.object_name(f"{full_name}-{kind[:-1]}")
         target = posixpath.normpath(target)
-        if self._take_owner(service, kind, file, target):
-            mode = file.take_field("Mode", mode) & (rules.READABLE | rules.EXECUTABLE)
+        self._take_owner(service, kind, file, target)
+        mode = file.take_field("Mode", mode) & (rules.READABLE | rules.EXECUTABLE)
         obj = _secret(name, content) if kind == "secrets" else _config_map(name, content)
         self._mount_content(service, obj, full_name, target, mode)
-        service.warn_of_unread(file.unread, f"{kind}.")
-        self._warn_of_definition(subject.removeprefix("the "), definition)
+        service.settle_unread(file.unread, f"{kind}.", file.model.table)
+        if hints := list(filter(definition.get, ("driver_opts", "labels"))):
+            self._warnings.append(ComposeWarning(f"{kind[:-1]} {key}: ignoring {', '.join(hints)}"))
 
-    def _take_owner(self, service: Service, kind: str, file: Part, target: str) -> bool:
-        """Ask the node to give a secret or config its owner. If it cannot, leave out the mode too and return False.
-
-        With the mode alone, the user for whom the file is meant could not read it.
-        """
+    def _take_owner(self, service: Service, kind: str, file: Part, target: str) -> None:
+        """Ask the node to give a secret or config its owner."""
         if not (file.model.keys_of("UID") or file.model.keys_of("GID")):
-            return True
+            return
         ids = [file.take_field(field, "0") for field in ("UID", "GID")]
-        are_numbers = all(text.isascii() and text.isdecimal() and len(text) < 10 for text in ids)
-        if are_numbers and self._is_local:
+        if not all(text.isascii() and text.isdecimal() and len(text) < 10 for text in ids):
+            service.refuse(f"the owner {':'.join(ids)} of {target}: give numbers", kind)
+        elif self._is_local:
             owner = f"{_file_volume(target)}={':'.join(ids)}"
             list_in_annotation(service.template, docker_annotations.FILE_OWNERS, owner)
-            return True
-        file.take_field("Mode")
-        keys = [f"{kind}.{key}" for field in ("UID", "GID", "Mode") for key in file.model.keys_of(field)]
-        service.warn(
-            f"ignoring {', '.join(keys)}: root owns {target}, and every user of the container can read it", *keys
-        )
-        return False
+        elif ids != ["0", "0"]:
+            service.refuse(f"the owner {':'.join(ids)} of {target}: only the local cluster gives files an owner", kind)
 
     def _read(self, path: Path) -> bytes:
         self.files.append(path)
@@ -353,8 +338,10 @@ def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
     except ValueError as error:
         raise DevError(f"service {service.key}: tmpfs {target}:{text}: {error}") from error
     _tmpfs(service, posixpath.normpath(target), size, read_only="ro" in options)
+    if options.get("mode", "").lstrip("0") in ("777", "1777"):
+        del options["mode"]
     if others := sorted(options.keys() - {"ro", "rw", "exec"}):
-        service.warn(f"ignoring the options {', '.join(others)} of the tmpfs {target}", "tmpfs")
+        service.refuse(f"the options {', '.join(others)} of the tmpfs {target}: a workload lacks them", "tmpfs")
 
 
 def _tmpfs(service: Service, target: str, size: int, *, read_only: bool) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from sextant._docker.model import hosts
 from sextant._docker.model import ports as port_rules
 from sextant._project.containers.model import ENDPOINTS
-from sextant._project.errors import ComposeWarning, DevError
+from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.workloads.service import Part, Service
 from sextant.api import docker_annotations
@@ -25,9 +25,9 @@ _PLACEHOLDER_PORT = {"name": "unused", "port": 9, "protocol": "UDP"}  # a Servic
 
 def take_ports(service: Service) -> Ports:
     bindings = [_binding(service, Part(port)) for port in service.take_field("HostConfig.PortBindings", ())]
-    ports, warnings = port_rules.service_ports(bindings, service.take_field("Config.ExposedPorts", ()))
-    for text in warnings:
-        service.warn(text, "ports", "expose")
+    ports, problems = port_rules.service_ports(bindings, service.take_field("Config.ExposedPorts", ()))
+    for text in problems:
+        service.refuse(text, "ports")
     return ports
 
 
@@ -41,7 +41,7 @@ def _binding(service: Service, port: Part) -> port_rules.Binding:
     is_valid_target = 0 < target < 65536 and protocol.lower() in port_rules.PROTOCOLS
     if not (host and int(host[1]) < 65536 and is_valid_target):
         raise DevError(f"service {service.key}: {published}:{target}/{protocol} is no port")
-    service.warn_of_unread(port.unread, "ports.")
+    service.settle_unread(port.unread, "ports.", port.model.table)
     return port_rules.Binding(target, protocol.lower(), address, port_rules.parse_range(host[1]))
 
 
@@ -49,12 +49,12 @@ def take_host_settings(service: Service, *, is_single: bool) -> list[str]:
     """Set a pod's network mode, host name and hosts file. Return the names that shall lead to the machine."""
     config = {field: service.take_field(f"Config.{field}", "") for field in ("Hostname", "Domainname")}
     host_config = {"NetworkMode": service.take_field("HostConfig.NetworkMode", "bridge")}
-    service.warn_of_omissions(hosts.describe_host(service.pod, config, host_config))
+    service.refuse_omissions(hosts.describe_host(service.pod, config, host_config))
     if is_single and not config["Hostname"] and host_config["NetworkMode"] != "host":
         service.pod["hostname"] = service.name  # so that it can listen on its own name
     entries = (entry.lower().partition(":") for entry in service.take_field("HostConfig.ExtraHosts", ()))
     gateway_names, omissions = hosts.add_host_aliases(service.pod, [(name, address) for name, _, address in entries])
-    service.warn_of_omissions(omissions)
+    service.refuse_omissions(omissions)
     return gateway_names
 
 
@@ -64,13 +64,11 @@ def take_aliases(services: Mapping[str, Service], *, is_local: bool = False) -> 
     for service in services.values():
         for name, target in _take_names(service, services, is_local=is_local):
             if not _ALIAS.fullmatch(name):
-                service.warn(f"ignoring the host name {name!r}, which is not valid", *_NAMING_KEYS)
+                service.refuse(f"the host name {name!r}, which is not valid", "networks")
             elif (owner := owners.setdefault(name.lower(), target)) != target:
-                service.warn(f"ignoring the host name {name} for {target}, as it leads to {owner}", *_NAMING_KEYS)
-    is_exact = any(service.is_exact for service in services.values())
-    if _are_apart(services) and not is_exact:
-        warning = ComposeWarning("networks do not separate services: each reaches all the others")
-        next(iter(services.values())).warnings.append(warning)  # all services share one list
+                service.refuse(f"the host name {name} for {target}, as it leads to {owner}", "networks")
+    for service in () if is_local else _kept_apart(services):
+        service.refuse("networks that keep it apart from another service, as only the local cluster does", "networks")
     return {
         key: [name for name, owner in owners.items() if owner == key and name != service.name]
         for key, service in services.items()
@@ -84,7 +82,7 @@ def _take_names(service: Service, services: Mapping[str, Service], *, is_local: 
     for network, fields in service.take_field(ENDPOINTS, {}).items():
         endpoint = Part(fields)
         names += [(alias, service.key) for alias in endpoint.take_field("Aliases", ())]
-        service.warn_of_unread(endpoint.unread, f"networks.{network}.")
+        service.settle_unread(endpoint.unread, f"networks.{network}.", fields.table)
     for link in service.take_field("HostConfig.Links", ()):
         target, _, alias = link.partition(":")
         if not is_local:  # the restart that a link implies is not worth a warning
@@ -94,10 +92,10 @@ def _take_names(service: Service, services: Mapping[str, Service], *, is_local: 
     return names
 
 
-def _are_apart(services: Mapping[str, Service]) -> bool:
-    """Whether two of the services are on networks, but share none."""
-    memberships = [set(networks) for service in services.values() if (networks := service.model.get(ENDPOINTS))]
-    return any(one.isdisjoint(other) for one in memberships for other in memberships)
+def _kept_apart(services: Mapping[str, Service]) -> list[Service]:
+    """Return the services that share no network with another one that is on networks."""
+    networks = {key: set(own) for key, service in services.items() if (own := service.model.get(ENDPOINTS))}
+    return [services[key] for key, own in networks.items() if any(map(own.isdisjoint, networks.values()))]
 
 
 def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, is_local: bool) -> Iterator[JSONObject]:
@@ -134,6 +132,14 @@ def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, 
             service.warn(f"only the local cluster resolves the host name {alias}: use {service.name}", *_NAMING_KEYS)
 
 
+def _ports_without_number(service: Service) -> set[int]:
+    """Return the container's ports that are published at any port of the machine."""
+    bindings = service.model.get("HostConfig.PortBindings", ())
+    numbered = {str(port.get("HostPort")) for port in bindings}
+    unnumbered = (port.get("Port") for port in bindings if port.get("HostPort", "0") == "0")
+    return {port for port in unnumbered if str(port) not in numbered}
+
+
 def load_balancers(service: Service, ports: Ports) -> Iterator[JSONObject]:
     for local, target in ports.published.items():
         yield _load_balancer(service, f"{service.name}-port-{local}", local, target)
@@ -148,6 +154,8 @@ def _load_balancer(service: Service, name: str, local: int, target: int) -> JSON
     obj = workloads.service(name, service.template["metadata"]["labels"], local, target)
     obj["metadata"]["annotations"] = {workloads.PUBLISHES_ANNOTATION: service.name, PUBLISHED_PORTS_ANNOTATION: ""}
     obj["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
+    if local in _ports_without_number(service):
+        obj["metadata"]["annotations"][workloads.ANY_PORT_ANNOTATION] = "true"
     if service.is_exact:  # a port does not wait for health
         obj["spec"]["publishNotReadyAddresses"] = True
     return obj

@@ -3,6 +3,7 @@
 import math
 
 from sextant._docker.model import pod
+from sextant._project.containers import protections
 from sextant._project.workloads.service import Service
 from sextant.apiserver.podsecurity.standards import SAFE_SYSCTLS
 from sextant.foundation.jsonio import JSONObject
@@ -13,8 +14,24 @@ _PULL_POLICIES = {"always": "Always", "never": "Never", "missing": "IfNotPresent
 def describe_process(service: Service, *, is_local: bool) -> None:
     settings = _take_settings(service, is_local=is_local)
     omissions = pod.describe_process(service.template, settings, is_local=is_local, safe_sysctls=SAFE_SYSCTLS)
-    service.warn_of_omissions(omissions)
+    service.refuse_omissions(omissions)
+    _confine(service, settings)
     _take_pull_policy(service)
+
+
+def _confine(service: Service, settings: JSONObject) -> None:
+    """Give a service Docker's default seccomp filter. A pod has none by default."""
+    options = map(protections.split_security_option, settings["SecurityOpt"])
+    if not (settings["Privileged"] or ("seccomp", "unconfined") in options):
+        service.pod.setdefault("securityContext", {})["seccompProfile"] = {"type": "RuntimeDefault"}
+
+
+def _holds_anyway(security_option: str) -> bool:
+    """Whether an entry of ``security_opt`` asks for the default, or names a module that is not in use here."""
+    kind, value = protections.split_security_option(security_option)
+    if kind == "apparmor":
+        return value == "docker-default" or not protections.has_apparmor()
+    return kind == "label" or (kind, value) in (("seccomp", "builtin"), ("no-new-privileges", "false"))
 
 
 def _take_settings(service: Service, *, is_local: bool) -> JSONObject:
@@ -27,6 +44,7 @@ def _take_settings(service: Service, *, is_local: bool) -> JSONObject:
     for part, fields in pod.PROCESS_FIELDS.items():
         settings |= {field: service.take_field(f"{part}.{field}") for field in fields if field not in left_out}
     settings["Env"] = _variables(settings["Env"] or {}, may_unset=service.is_exact)
+    settings["SecurityOpt"] = [text for text in settings["SecurityOpt"] or () if not _holds_anyway(text)]
     if settings["StopTimeout"] is not None:
         settings["StopTimeout"] = max(0, math.ceil(settings["StopTimeout"]))
     for field in ("Memory", "MemoryReservation", "NanoCpus"):

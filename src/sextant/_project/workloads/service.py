@@ -2,7 +2,7 @@
 
 The workload is made from Docker's model of the service. Whatever expresses a field of that model takes it, which marks
 the field's keys as read. The few keys that the model does not hold, such as ``depends_on``, are taken by name. What is
-left unread at the end is named in a warning, so a field that no workload can express needs no code here.
+left unread at the end is refused unless it is a hint, so a field that no workload can express needs no code here.
 """
 
 import copy
@@ -11,26 +11,28 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sextant._docker.model.pod import Omission
-from sextant._project.compose_file.schema import LOADER, NOBODY
-from sextant._project.containers.model import Fields, translate_service
+from sextant._project.compose_file.schema import LOADER, NOBODY, SERVICE_KEYS
+from sextant._project.compose_file.shapes import Keys
+from sextant._project.containers.demands import Unmet, holds_anyway, is_hint
+from sextant._project.containers.model import Fields, lookup, translate_service
 from sextant._project.errors import ComposeWarning
 from sextant._project.manifests import workloads
 from sextant.api import docker_annotations
 from sextant.foundation.jsonio import JSONObject
 
-_OMISSION_WARNINGS = {
-    "Cmd": "ignoring the empty entrypoint or command, so the image's own is used",
-    "Domainname": "ignoring domainname, as there is no hostname",
-    "ExtraHosts": "ignoring extra_hosts {value}, which is not a DNS name with an IP address",
-    "GroupAdd": "ignoring group_add {value}: give numbers",
-    "Hostname": "ignoring hostname {value}, which cannot be the name of its pod",
-    "NetworkMode": "ignoring network_mode {value}",
-    "SecurityOpt": "ignoring security_opt {value}",
-    "StopSignal": "ignoring stop_signal {value}: {reason}",
-    "Sysctls": "ignoring sysctls {value}, which Kubernetes does not count as safe for this pod",
-    "Ulimits": "ignoring ulimits.{value}: {reason}",
-    "Ulimits.Hard": "ulimits.{value} stays within the cluster's own hard limit; {reason}",
-    "User": "ignoring user {value}: only the local cluster looks up names, so give numbers",
+_OMISSIONS = {
+    "Cmd": "an empty entrypoint or command, for which a pod would run the image's own",
+    "Domainname": "domainname, as there is no hostname",
+    "ExtraHosts": "extra_hosts {value}, which is not a DNS name with an IP address",
+    "GroupAdd": "group_add {value}: give numbers",
+    "Hostname": "hostname {value}, which cannot be the name of its pod",
+    "NetworkMode": "network_mode {value}",
+    "SecurityOpt": "security_opt {value}",
+    "StopSignal": "stop_signal {value}: {reason}",
+    "Sysctls": "sysctls {value}, which Kubernetes does not count as safe for this pod",
+    "Ulimits": "ulimits.{value}: {reason}",
+    "Ulimits.Hard": "ulimits.{value}, which is above the cluster's own hard limit; {reason}",
+    "User": "user {value}: only the local cluster looks up names, so give numbers",
 }
 
 
@@ -51,6 +53,8 @@ class Service:
     template: JSONObject = field(default_factory=dict)
     is_exact: bool = False
     """Whether it gets Compose's exact meaning."""
+    unmet: list[Unmet] = field(default_factory=list)
+    """What it demands and cannot get."""
     model: Fields = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -82,17 +86,36 @@ class Service:
         """Add a warning about the service's ``keys``."""
         self.warnings.append(ComposeWarning(f"service {self.key}: {text}", self.key, keys))
 
-    def warn_of_omissions(self, omissions: Iterable[Omission]) -> None:
-        """Name the settings that its pod cannot express, by their keys in the file."""
-        for omission in omissions:
-            text = _OMISSION_WARNINGS[omission.field].format(value=omission.value, reason=omission.reason)
-            name = omission.field.partition(".")[0]
-            self.warn(text, *self.model.keys_of(f"Config.{name}"), *self.model.keys_of(f"HostConfig.{name}"))
+    def refuse(self, problem: str, key: str) -> None:
+        """Note that it cannot get what its ``key`` demands."""
+        self.unmet.append(Unmet(self.key, key, problem))
 
-    def warn_of_unread(self, entry: JSONObject, prefix: str = "") -> None:
-        """Name the keys that are left in ``entry``, the part of the service at ``prefix``."""
-        if keys := [f"{prefix}{key}" for key in unread_keys(entry)]:
-            self.warn(f"ignoring {', '.join(keys)}", *keys)
+    def refuse_omissions(self, omissions: Iterable[Omission]) -> None:
+        """Note the settings that its pod cannot express, by their keys in the file."""
+        for omission in omissions:
+            text = _OMISSIONS[omission.field].format(value=omission.value, reason=omission.reason)
+            name = omission.field.partition(".")[0]
+            keys = [*self.model.keys_of(f"Config.{name}"), *self.model.keys_of(f"HostConfig.{name}")]
+            self.refuse(text, next(iter(keys), ""))
+
+    def settle_unread(self, entry: JSONObject, prefix: str = "", table: Keys | None = None) -> None:
+        """Refuse the keys that are left in ``entry``, the part of the service at ``prefix``, and warn of the hints.
+
+        ``table`` has the keys of a part that is a record of its own, such as a mount.
+        """
+        hints = []
+        for key in unread_keys(entry):
+            known_as = key if table else f"{prefix}{key}"
+            if holds_anyway(known_as, lookup(entry, key)):
+                continue
+            if is_hint(table or SERVICE_KEYS, known_as):
+                hints.append(f"{prefix}{key}")
+            else:
+                row = (table or SERVICE_KEYS).get(known_as)
+                reason = (row and row.refused) or "a workload lacks it"
+                self.refuse(f"{prefix}{key}: {reason}", f"{prefix}{key}")
+        if hints:
+            self.warn(f"ignoring {', '.join(hints)}", *hints)
 
 
 class Part:
@@ -137,7 +160,7 @@ def unread_keys(entry: JSONObject) -> Iterator[str]:
 
 
 _SECTIONS = {"bind", "build", "deploy", "develop", "exec", "limits", "reservations", "resources", "restart_policy"}
-_SECTIONS |= {"healthcheck", "tmpfs", "volume"}
+_SECTIONS |= {"blkio_config", "healthcheck", "ipam", "logging", "tmpfs", "volume"}
 
 
 def list_in_annotation(obj: JSONObject, key: str, name: str) -> None:

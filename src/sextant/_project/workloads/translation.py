@@ -14,6 +14,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
+from sextant._project.compose_file.schema import NETWORK_KEYS, SERVICE_KEYS
+from sextant._project.containers.demands import Unmet, holds_anyway
 from sextant._project.containers.model import ENDPOINTS
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
@@ -23,15 +25,16 @@ from sextant._project.sources.project import FRONT_ENDS, Source, resource_name
 from sextant._project.workloads import docker_view, lifecycle, network, volumes
 from sextant._project.workloads.builds import take_source
 from sextant._project.workloads.health import add_health_probes, take_healthcheck
-from sextant._project.workloads.isolation import internal_policy, is_internal, network_policies, refusal_of_workload
-from sextant._project.workloads.mounts import MissingMount, Mounter
+from sextant._project.workloads.isolation import network_policies, refusal_of_workload
+from sextant._project.workloads.mounts import Mounter
 from sextant._project.workloads.process import describe_process
-from sextant._project.workloads.service import Service, take_keys_without_work, unread_keys
+from sextant._project.workloads.service import Service, take_keys_without_work
 from sextant.api import _projects
 from sextant.api.docker_annotations import OWN_NETWORK
 from sextant.foundation.jsonio import JSONObject
 
 _HTTP_PORT = 80
+_MTU = "com.docker.network.driver.mtu"
 _INIT_SCRIPTS = "/docker-entrypoint-initdb.d"
 _DATA_PATH = re.compile(r"data|/var/lib/|/bitnami|log|storage|cache", re.IGNORECASE)
 
@@ -54,10 +57,8 @@ class ImageDependentSettings:
     volumes_from: Mapping[str, bool]
     may_pull: bool
     has_restart_policy: bool
-    is_internal: bool = False
     refusal: str = ""
     """Why it must not be deployed, if it would lack a protection."""
-    has_stop_grace_period: bool = False
 
 
 @dataclass(slots=True)
@@ -85,17 +86,15 @@ class Translation:
     """Whether it has a volume that other projects may use too."""
     namespace_labels: dict[str, str] = field(default_factory=dict)
     """What its namespace needs to be on its networks."""
-    missing_mounts: list[MissingMount] = field(default_factory=list)
+    unmet: list[Unmet] = field(default_factory=list)
+    """What its services demand and cannot get. None of those may be deployed."""
+    external_networks: dict[str, list[str]] = field(default_factory=dict)
+    """The names of the ``external`` networks of each workload."""
 
     @property
     def pulled_images(self) -> list[str]:
         """The images that are pulled."""
         return sorted({one.image for one in self.deferred.values() if not one.source})
-
-    @property
-    def builds_with_default_stop_time(self) -> list[str]:
-        """The names of the built services without a ``stop_grace_period``."""
-        return [name for name, one in self.deferred.items() if one.source and not one.has_stop_grace_period]
 
     @property
     def unpullable_images(self) -> set[str]:
@@ -109,7 +108,7 @@ def translate_model(
     """Translate a Compose project, whose files and folders must lie within ``boundary``.
 
     Unless it is for the local cluster, the objects use nothing of this machine and nothing that only Sextant has.
-    There, ``is_exact`` leaves out what ``dev`` adds to Compose: probes of ports, and restarts that nothing asks for.
+    There, ``is_exact`` leaves out what ``dev`` adds to Compose, such as probes of ports.
     """
     file = next((file for file in model.files if file.suffix in (".yaml", ".yml")), Path("compose.yaml"))
     translator = _Translator(model, boundary, is_local=is_local, is_exact=is_exact and is_local)
@@ -141,27 +140,29 @@ class _Translator:
             take_keys_without_work(service.model, service.unread)
             if service.is_exact:  # `compose up` and `logs` read it themselves
                 service.take("attach")
-            service.warn_of_unread(service.unread)
-        self._warn_of_networks()
+            service.settle_unread(service.unread)
+            self._settle_networks(service)
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
         result.objects += self._mounter.objects
-        result.missing_mounts = self._mounter.missing
         result.is_shared = bool(shared_keys(self._model.document, "volumes"))
         if self._is_local:
             result.objects += network_policies(self._model.document, services, is_exact=result.is_exact)
-        if any(one.is_internal for one in result.deferred.values()):
-            result.objects.append(internal_policy(result.name))
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
 
-    def _warn_of_networks(self) -> None:
-        """Name the keys of the project's networks that NetworkPolicies do not express."""
-        honoured = ("name", "internal", "external") if self._is_local else ("name", "internal")
-        for key, definition in self._model.document.get("networks", {}).items():
-            ignored = {name: value for name, value in definition.items() if name not in honoured and value != "bridge"}
-            if keys := list(unread_keys(ignored)):
-                hint = ": the cluster chooses the addresses, so call services by name" if ignored.get("ipam") else ""
-                self._result.warnings.append(ComposeWarning(f"network {key}: ignoring {', '.join(keys)}{hint}"))
+    def _settle_networks(self, service: Service) -> None:
+        """Settle the keys of a service's networks that NetworkPolicies do not express."""
+        for key in service.model.get(ENDPOINTS, ()):
+            unread = dict(self._model.document["networks"][key])
+            name = unread.pop("name")
+            unread.pop("internal", None)  # a service that has no other network is refused
+            if self._is_local and unread.pop("external", False):
+                self._result.external_networks.setdefault(service.name, []).append(name)
+            options = dict(unread.get("driver_opts", {}))
+            if options.pop(_MTU, None):
+                service.warn(f"ignoring the mtu of the network {key}", "networks")
+            unread["driver_opts"] = {name: value for name, value in options.items() if not holds_anyway(name, value)}
+            service.settle_unread(unread, f"networks.{key}.", NETWORK_KEYS)
 
     def _service(self, key: str) -> Service:
         entries = self._model.document["services"]
@@ -169,7 +170,10 @@ class _Translator:
         awaited = frozenset(needs[key]["condition"] for needs in dependencies if key in needs)
         unread = copy.deepcopy(entries[key])
         result = self._result
-        return Service(key, resource_name(key), unread, result.warnings, awaited=awaited, is_exact=result.is_exact)
+        name = resource_name(key)
+        return Service(
+            key, name, unread, result.warnings, awaited=awaited, is_exact=result.is_exact, unmet=result.unmet
+        )
 
     def _services(self) -> dict[str, Service]:
         """Return the services that run, by key. The one that a browser should open comes first."""
@@ -179,7 +183,7 @@ class _Translator:
         services: dict[str, Service] = {}
         for service in self._declared:
             if "provider" in service.unread:
-                warnings.append(ComposeWarning(f"service {service.key} is left out, as it has a provider"))
+                service.refuse(f"provider: {SERVICE_KEYS['provider'].refused}", "provider")
             elif any(other.name == service.name for other in services.values()):
                 raise DevError(f"two services would both be called {service.name}: rename one")
             else:
@@ -229,14 +233,19 @@ class _Translator:
         """Give a service its pod template, still without mounts. Return its ports, and its names for the machine."""
         ports = network.take_ports(service)
         keeps_running = replicas > 0 and not lifecycle.is_one_off(service)
-        if ports.listed and not keeps_running:
-            service.warn("ignoring ports and expose, as it does not keep running", "ports", "expose")
+        if not keeps_running:
+            if replicas and (ports.published or ports.published_udp):
+                service.refuse("ports: a Job publishes none", "ports")
             ports = network.Ports({}, ())
         deployment = workloads.generate_workload(service.name, _probed_port(service, ports))[0]
         service.template = deployment["spec"]["template"]
         service.container["image"] = service.source or image
         describe_process(service, is_local=self._is_local)
         gateway_names = network.take_host_settings(service, is_single=replicas == 1)
+        if gateway_names and not self._is_local:
+            service.refuse(
+                f"extra_hosts {', '.join(gateway_names)}: host-gateway needs the local cluster", "extra_hosts"
+            )
         has_ports = bool(service.container.get("ports") or ports.published_udp)
         if service.pod.get("hostNetwork") and has_ports:
             service.warn("ignoring ports and expose, as it listens on the machine's own network", "ports", "expose")
@@ -273,9 +282,7 @@ class _Translator:
             {services[key].name: read_only for key, read_only in volumes_from.items() if key in services},
             may_pull=service.container["imagePullPolicy"] != "Never",
             has_restart_policy=has_restart_policy,
-            is_internal=is_internal(self._model.document, service.key),
             refusal=refusal_of_workload(self._model.document, service.key, service.model),
-            has_stop_grace_period=service.model.get("Config.StopTimeout") is not None,
         )
         own, *synonyms = network.cluster_services(service, ports, aliases, is_local=self._is_local)
         if self._is_local:

@@ -15,7 +15,7 @@ from sextant.cli._compose.parsing import run_command
 from sextant.cli._compose.syntax import default_settings
 from sextant.cli.options import NAMES
 
-_SHARED = ("profiles", "allowed_paths", "approves_all", "is_strict", "no_install", "data_dir")
+_SHARED = ("profiles", "allowed_paths", "approves_all", "is_strict", "any_port", "no_install", "data_dir")
 _ACCEPTED = {*_SHARED, "directory", "docker", "once", "manifests", "timeout", "local", "no_instrument", "no_manifests"}
 
 

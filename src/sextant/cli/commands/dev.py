@@ -72,12 +72,19 @@ class _RepeatableCommand(click.Command):
 @click.argument("directory", type=click.Path(path_type=Path, exists=True, file_okay=False), default=".")
 @click.option("--once", is_flag=True, help="Exit when the application is ready; its URL, if any, is printed last.")
 @click.option("--docker", is_flag=True, help="Run the Compose file as containers that behave as in Docker.")
-@click.option("--delete", is_flag=True, help="Delete the application; volume claims and cluster-wide objects stay.")
+@click.option("--delete", is_flag=True, help="Delete the application, except what holds data.")
 @click.option(
     "--volumes",
     is_flag=True,
-    help="With --delete: delete its volumes too, and the data in them. At a terminal it asks, unless you give --yes.",
+    help="With --delete: delete its volumes too, and the data in them. It asks, unless you give --yes.",
 )
+@click.option(
+    "--adopt",
+    "adopts",
+    is_flag=True,
+    help="Overwrite existing objects that have the names of the project's, and delete them with it.",
+)
+@click.option("--any-port", is_flag=True, help="Take a free port for one of the Compose file that cannot be had.")
 @click.option("--debug", is_flag=True, help="Open debuggers of the built Python and Node.js services on local ports.")
 @click.option("--print", "prints", is_flag=True, help="Print manifests for any cluster; build and deploy nothing.")
 @click.option("--print-dockerfile", is_flag=True, help="Print the Dockerfile that is generated for the folder.")
@@ -301,6 +308,7 @@ def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
         may_install=not flags["no_install"],
         trust=take_trust(flags),
         profiles=flags["profiles"],
+        any_port=flags["any_port"],
         is_named=bool(flags["name"]),
         choice=ManifestChoice(are_used=False) if flags["no_manifests"] else None,
         command=to_type("dev", *click.get_current_context().meta[_ARGUMENTS]),
@@ -415,8 +423,8 @@ async def _delete(pipeline: "Pipeline", *, volumes: bool) -> None:
     reason = "it may be external: 'sextant delete' removes it" if volumes else "it holds data: --volumes deletes it"
     for name in await pipeline.delete(volumes=volumes):
         show(f"kept {name}, as {reason}", err=True)
-    for name in await pipeline.cluster_wide_objects():
-        show(f"kept {name}, as it is cluster-wide: 'sextant delete' removes it", err=True)
+    for name, why in (await pipeline.remove_holders(volumes=volumes)).items():
+        show(f"kept {name}, as {why}: 'sextant delete' removes it", err=True)
 
 
 async def _run_once(pipeline: "Pipeline") -> None:

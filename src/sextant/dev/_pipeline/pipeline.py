@@ -17,7 +17,6 @@ from sextant._project.copy_back.writers import Writer
 from sextant._project.deploying.applying import Applied, is_pruned, revision_of
 from sextant._project.deploying.charts.generated import GeneratedValues
 from sextant._project.deploying.charts.hooks import Hooks
-from sextant._project.deploying.earlier_pods import keep_earlier_pods
 from sextant._project.deploying.listening import with_upstream
 from sextant._project.deploying.ports import (
     Endpoint,
@@ -37,12 +36,12 @@ from sextant._project.pipeline.localhost import may_listen_on_loopback
 from sextant._project.records import Record, delete_record, read_record, write_record
 from sextant._project.sources.project import BuildKind
 from sextant.addons.instrumentation.distributions import JAVA
-from sextant.api._projects import REVISION_ANNOTATION
+from sextant.api._projects import REVISION_ANNOTATION, State
 from sextant.api._workloads.rollout import condition, find_problem, has_missed_image
 from sextant.api._workloads.templates import pod_template
-from sextant.api.docker_annotations import annotation
+from sextant.api.docker_annotations import RESTART, annotation
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
-from sextant.client._projects import list_services
+from sextant.client._projects import list_services, start_service
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.dev._pipeline.advice import ignored_data, migration_commands, uncopied_sources
@@ -208,9 +207,7 @@ class Pipeline(ProjectPipeline):
         return release
 
     async def _clean_up(self, release: Release | None) -> list[str]:
-        deleted, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
-        for name in deleted:
-            self.progress(f"deleted {name}")
+        _, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
         claims = [name for name in kept if name.startswith("persistentvolumeclaim/")]
         if release and release.project.contents.compose_file:  # a changed name would else look like lost data
             self._warn_once(f"{name} is not used by this version, and keeps its data" for name in claims)
@@ -228,7 +225,8 @@ class Pipeline(ProjectPipeline):
     async def delete(self, *, volumes: bool = False) -> list[str]:
         """Delete the project, with ``volumes`` its claims too, except external ones. Return those that are kept.
 
-        Its record stays while it has volumes, uncopied files or its own namespace, so that the next run finds them.
+        Its record stays while it has volumes or uncopied files, and without ``volumes`` while it has its own
+        namespace, so that the next run finds them.
         """
         await self._remove_containers(keeps_files=False)
         await self.salvaged.request_existing()
@@ -245,26 +243,20 @@ class Pipeline(ProjectPipeline):
             external = await possibly_external(
                 replace(self.options, directory=folder), claims, anonymous, self.progress
             )
-        deleted, kept = await self._deployer.prune(
-            (), everywhere=self.target.is_local, volumes=volumes, external=external
-        )
-        for name in deleted:
-            self.progress(f"deleted {name}")
+        deleted, kept = await self._deployer.prune((), everywhere=True, volumes=volumes, external=external)
         is_copied = await self.data.copy_ended(is_removal=True)
         await self.salvaged.collect_last()
         if is_copied and not (deleted or kept):
             self.progress(f"{self.options.name} has nothing in the namespace {self.target.namespace}")
-        if record and is_copied and not (kept or record.instead_of):
+        if record and is_copied and not kept and (volumes or not record.instead_of):
             await delete_record(self.client, record)
         if volumes and not kept:
             await self._generated.forget()
         return kept if volumes else [*kept, *await self._generated.stored_in()]
 
-    async def cluster_wide_objects(self) -> list[str]:
-        """Return the names of the project's cluster-wide objects, which are never deleted."""
-        record = await read_record(self.client, self.options.name, self.target.namespace)
-        own_namespace = [f"namespace/{record.namespace}"] if record and record.instead_of else []
-        return list(dict.fromkeys([*own_namespace, *await self._deployer.cluster_wide_objects()]))
+    async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
+        """After ``delete``, remove empty namespaces and the like. Return why other cluster-wide objects stay."""
+        return await self._deployer.remove_holders(volumes=volumes)
 
     async def _remember(self, attempt: _Attempt, *, has_worked: bool) -> None:
         record = attempt.record or Record(self.options.name, self.target.namespace)
@@ -406,12 +398,28 @@ class Pipeline(ProjectPipeline):
                 return sockets
             await clock.sleep(5 * _POLL_SECONDS)
 
+    async def _start_ended(self, applied: list[Applied]) -> None:
+        """Start the unchanged Compose services whose containers have ended, as each ``compose up`` does."""
+        unchanged = {
+            change.name
+            for change in applied
+            if change.resource == DEPLOYMENTS
+            and change.before
+            and revision_of(change.before) == revision_of(change.obj)
+        }
+        for service in await list_services(self.client, self.options.name, self.target.namespace) if unchanged else ():
+            has_ended = any(replica.state is State.EXITED for replica in service.current_replicas)
+            if (
+                has_ended
+                and service.workload["metadata"]["name"] in unchanged
+                and annotation(service.template, RESTART)
+            ):
+                await start_service(self.client, service)
+
     async def _roll_out(self, attempt: _Attempt, ports: dict[str, int | None]) -> Rollout:
         release = attempt.release
         objects = await self._assemble(release, ports)
         self._mark(release, objects)
-        defaulted = release.project.contents.compose.builds_with_default_stop_time
-        await keep_earlier_pods(self.client, objects, self.options.name, self.target.namespace, defaulted)
         names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
         queue = StartQueue(*attempt.hooks.arrange(objects))
@@ -433,10 +441,12 @@ class Pipeline(ProjectPipeline):
             await self._deployer.apply(
                 due, release.applied, is_retry=is_retry, is_new_run=is_new_run, repeated=repeated
             )
+            if is_new_run:
+                await self._start_ended(release.applied[first:])
             for name in (workloads.describe(change.obj) for change in release.applied[first:] if change.is_adopted):
-                self.progress(f"warning: {name} existed, and now belongs to {self.options.name}")
-            borrowed = (change.name for change in release.applied[first:] if change.is_borrowed)
-            self._warn_once(f"the volume claim {name} is not the project's, and is used as it is" for name in borrowed)
+                self.progress(f"note: {name} existed, and now belongs to {self.options.name}")
+            borrowed = (workloads.describe(change.obj) for change in release.applied[first:] if change.is_borrowed)
+            self._warn_once((f"{name} is not the project's, and is used as it is" for name in borrowed), "note")
             return release.applied[first:]
 
         try:

@@ -52,7 +52,7 @@ class SavedFlags:
         missing = {name: value for name, value in saved.items() if name not in given}
         try:
             if missing:
-                await self._approver.decide([_concern(saved)], refuses_unattended=True)
+                await self._approver.decide([_concern(saved)])
         except DevError:
             if is_required or self._approver.trust.confirm:
                 raise

@@ -88,7 +88,7 @@ class Installation:
                 self._say(f"warning: {concern}. The cluster has it already")
             else:
                 concerns.append(concern)
-        await self._approver.decide(concerns, refuses_unattended=True)
+        await self._approver.decide(concerns)
         limit_pushes(documents, flow.push_limit)
         if await find(self._client, resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
             await install_definitions(self._client, [definition], _APPLY_MANAGER)

@@ -13,6 +13,7 @@ from http import HTTPStatus
 import msgspec
 
 from sextant._project.deploying.charts.random_parts import Difference, Field, fields_of
+from sextant._project.deploying.ownership import Owner
 from sextant._project.errors import DevError
 from sextant._project.manifests.chart_objects import ChartManifest
 from sextant._project.manifests.workloads import describe
@@ -126,7 +127,7 @@ class GeneratedValues:
         data = {"version": _VERSION, "values": msgspec.json.encode(values).decode()}
         secret = {"apiVersion": "v1", "kind": SECRETS.kind, "metadata": metadata, "stringData": data}
         with suppress_status(HTTPStatus.FORBIDDEN):
-            await ensure(self._client, NAMESPACES, {"metadata": {"name": self._namespace}})
+            await ensure(self._client, NAMESPACES, Owner(self._project, self._namespace).new_namespace(self._namespace))
             await self._client.apply(SECRETS, secret, field_manager=_FIELD_MANAGER, force=True)
             return True
         return False

@@ -1,10 +1,11 @@
-"""Keeps a service from starting without a writable mount that it names: what it wrote there would be lost."""
+"""Keeps a service from starting as a workload without what its Compose file demands."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
-from sextant._project.containers.mount_rules import create_folder, refuse_missing
+from sextant._project.containers.demands import refuse_unmet
+from sextant._project.containers.mount_rules import create_folder
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.workloads.mounts import Mounter
@@ -13,9 +14,11 @@ from sextant._project.workloads.translation import Translation
 from sextant.api._projects import ProjectService, resource_name
 from sextant.foundation.jsonio import JSONObject
 
+_AS_CONTAINERS = "The containers of 'sextant dev --docker' and 'sextant compose' lack less than workloads do."
 
-def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> None:
-    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount or a protection.
+
+def require_demands(translation: Translation, objects: Sequence[JSONObject]) -> None:
+    """Raise if one of the translation's workloads among ``objects`` lacks what its service demands.
 
     Absent folders are created.
     """
@@ -23,8 +26,8 @@ def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> N
     deployed = {obj["metadata"]["name"] for obj in workloads}
     if refusals := [one.refusal for name, one in translation.deferred.items() if one.refusal and name in deployed]:
         raise DevError("\n".join(refusals))
-    missing = (mount for mount in translation.missing_mounts if resource_name(mount.service) in deployed)
-    refuse_missing([f"service {mount.service}: {mount.problem}" for mount in missing])
+    unmet = (one for one in translation.unmet if resource_name(one.service) in deployed or one.key == "provider")
+    refuse_unmet(unmet, _AS_CONTAINERS)
     for workload in workloads:
         for volume in workload["spec"]["template"]["spec"].get("volumes", ()):
             if "hostPath" in volume:
@@ -32,8 +35,10 @@ def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> N
 
 
 def require_mounts_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> None:
-    """Raise if a service was created without such a mount, as releases up to 0.3.0 did after a warning."""
-    refuse_missing(problems_of_existing(model, boundary, services))
+    """Raise if a service was created without a writable mount, as releases up to 0.3.0 did after a warning."""
+    if problems := problems_of_existing(model, boundary, services):
+        refusal = "nothing is started, as a service would lack a mount that it may write to:"
+        raise DevError("\n  ".join([refusal, *problems]))
 
 
 def problems_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> list[str]:

@@ -1,0 +1,70 @@
+"""What a Compose file demands is given, or nothing starts. Only a hint may be left out, with a warning. No I/O.
+
+A key is a demand unless its row in ``compose_file.schema`` calls it a hint, or its value asks for what holds anyway.
+"""
+
+import os
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from sextant._project.compose_file.shapes import Keys
+from sextant._project.errors import DevError
+
+_ARCHITECTURES = {"x86_64": "amd64|x86_64", "aarch64": "arm64|aarch64"}
+_THIS_PLATFORM = f"linux(/({_ARCHITECTURES.get(os.uname().machine, os.uname().machine)})(/.*)?)?"
+_HOLD_ANYWAY = {
+    "bind.propagation": "r?private",
+    "bind.recursive": "enabled",
+    "build.network": "default",
+    "build.platforms": _THIS_PLATFORM,
+    "build.provenance": "false",
+    "build.sbom": "false",
+    "cgroup": "private",
+    "com.docker.network.bridge.enable_icc": "true|1",
+    "com.docker.network.bridge.enable_ip_masquerade": "true|1",
+    "com.docker.network.bridge.host_binding_ipv4": r"127\.0\.0\.1",
+    "deploy.mode": "replicated(-job)?",
+    "driver": "bridge",
+    "enable_ipv4": "true",
+    "enable_ipv6": "false",
+    "ipam.driver": "default",
+    "ipc": "private|shareable",
+    "isolation": "default",
+    "logging.driver": "json-file|local",
+    "platform": _THIS_PLATFORM,
+    "runtime": r"runc|crun|io\.containerd\.runc\.v2",
+    "tmpfs.mode": "1023",  # 01777
+    "userns_mode": "host",
+}
+"""By key, the values that ask for no more than a container or network has without it. Of a list, one is enough."""
+
+
+class Unmet(NamedTuple):
+    """Something that the ``key`` of a ``service`` demands, and cannot get. ``problem`` names it, and says why."""
+
+    service: str
+    key: str
+    problem: str
+
+    def __str__(self) -> str:
+        return f"service {self.service}: {self.problem}"
+
+
+def holds_anyway(key: str, value: object) -> bool:
+    values = value if isinstance(value, list) else [value]
+    return key in _HOLD_ANYWAY and any(re.fullmatch(_HOLD_ANYWAY[key], str(one).lower()) for one in values)
+
+
+def is_hint(table: Keys, key: str) -> bool:
+    """Whether a key of ``table``, or one below that, neither protects anything nor changes a result."""
+    return any(row.ignored or row.is_hint for name, row in table.items() if f"{key}.".startswith(f"{name}."))
+
+
+def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "") -> None:
+    """Raise ``DevError`` if there is any. ``remedy`` is another way out than to change the file."""
+    if lines := [f"  {one}" for one in dict.fromkeys(unmet)]:
+        last = f"Change that, or take it out with !reset in an override file. {remedy}".rstrip()
+        raise DevError(
+            "\n".join(["nothing is started, as the Compose file demands what cannot be given:", *lines, last])
+        )

@@ -1,0 +1,251 @@
+"""Deletes the objects that a project no longer has, or all of them, and waits until they are gone.
+
+Custom objects go first, since their operator may be among the others and has to finalize them. Namespaces,
+CustomResourceDefinitions and PersistentVolumes go last, and only with the project, and only if they hold nothing.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import NamedTuple
+
+from sextant._project.deploying.hibernation import STOP_WITH, hibernate
+from sextant._project.deploying.ownership import FIELD_MANAGER, Owner, is_made_by_dev
+from sextant._project.deploying.shared_claims import is_lent
+from sextant._project.errors import DevError
+from sextant._project.manifests.workloads import HOME_LABEL, PROJECT_LABEL
+from sextant._project.records import list_records
+from sextant.api._projects import EXTERNAL_ANNOTATION
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError, suppress_status
+from sextant.client._apply.journal import wait_until_gone
+from sextant.client._apply.pruning import DATA_KINDS, ClaimsAtRiskError, Pruner, delete_object, release_claims
+from sextant.client.discovery import Discovery
+from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, ResourceType
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+
+logger = logging.getLogger("sextant.dev")
+
+_BUILT_IN_GROUPS = ("", "apps", "autoscaling", "batch", "policy", "networking.k8s.io", "rbac.authorization.k8s.io")
+_REQUEST_HOOKS = ("admissionregistration.k8s.io", "apiregistration.k8s.io")
+"""The groups of objects that make the API server call a workload."""
+_IN_EVERY_NAMESPACE = ("serviceaccount/default", "configmap/kube-root-ca.crt", "configmap/istio-ca-root-cert")
+
+
+class Found(NamedTuple):
+    """An object of the cluster, with only its metadata."""
+
+    resource: ResourceType
+    metadata: JSONObject
+
+    @property
+    def name(self) -> str:
+        return f"{self.resource.kind.lower()}/{self.metadata['name']}"
+
+    @property
+    def obj(self) -> JSONObject:
+        return {"metadata": self.metadata}
+
+    @property
+    def is_claim(self) -> bool:
+        return self.resource.kind == PERSISTENTVOLUMECLAIMS.kind
+
+
+@dataclass(slots=True)
+class Remover:
+    """Finds and deletes the objects of one project. ``report`` is told of each that is gone."""
+
+    client: RestClient
+    discovery: Discovery
+    owner: Owner
+    report: Callable[[str], None]
+    _deleted: list[str] = field(default_factory=list)
+
+    async def namespaced_objects(self, *, everywhere: bool) -> list[Found]:
+        """Return the project's objects in its namespace or, with ``everywhere``, in all that the user may list."""
+        namespace = "" if everywhere else self.owner.namespace
+        found, unlisted = await self._list_all(namespace, self._selector, namespaced=True)
+        if unlisted:
+            logger.warning("these kinds cannot be listed, so none of them is deleted: %s", ", ".join(unlisted))
+        return [one for one in found if self.owner.has(one.obj) and _is_applied(one.metadata)]
+
+    async def cluster_wide_objects(self) -> list[Found]:
+        """Return the cluster-wide objects with the project's labels. A user who may not list a kind has made none."""
+        found, _ = await self._list_all("", self._selector, namespaced=False)
+        return [one for one in found if self.owner.has(one.obj) and not one.metadata.get("ownerReferences")]
+
+    async def prune(
+        self, kept_uids: Collection[str], external: Collection[str], *, everywhere: bool, volumes: bool
+    ) -> tuple[list[str], list[str]]:
+        """Delete the objects other than ``kept_uids``. Return the names of those that are gone, and that are spared."""
+        try:
+            unused = await self._unused(kept_uids, everywhere=everywhere)
+            released = [await release_claims(self.client, *one) for one in unused if not volumes]
+            if any(released):  # without an owner, they may be the project's own objects
+                unused = await self._unused(kept_uids, everywhere=everywhere)
+            pruner = Pruner(self.client, self.discovery)
+            spared = []
+            for turn in sorted(set(map(_turn, unused))):
+                due = [one for one in unused if _turn(one) == turn]
+                staying = [one for one in due if not await self._delete(one, pruner, external, volumes=volumes)]
+                await self._wait_for([one for one in due if one not in staying])
+                for one in staying:
+                    if not (kept_uids or one.is_claim):
+                        await self._stop(one)
+                spared += [one.name for one in staying]
+        except ClaimsAtRiskError as error:
+            raise DevError(str(error)) from error
+        return self._deleted, spared
+
+    async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
+        """Delete the project's cluster-wide objects that could hold data, and do not. Say why each other one stays."""
+        reasons = {}
+        for one in await self.cluster_wide_objects():
+            if reason := await self._why_it_stays(one, volumes=volumes):
+                reasons[one.name] = reason
+            else:
+                await delete_object(self.client, one.resource, one.metadata["name"], "", one.metadata["uid"])
+                await self._wait_for([one])
+        return reasons
+
+    @property
+    def _selector(self) -> str:
+        return f"{PROJECT_LABEL}={self.owner.name}"
+
+    async def _unused(self, kept_uids: Collection[str], *, everywhere: bool) -> list[Found]:
+        found = await self.namespaced_objects(everywhere=everywhere)
+        for one in await self.cluster_wide_objects():
+            if (
+                one.resource.kind not in DATA_KINDS
+                and one.metadata["uid"] not in kept_uids
+                and await self._is_made(one)
+            ):
+                found.append(one)
+        return [one for one in found if one.metadata["uid"] not in kept_uids]
+
+    async def _is_made(self, one: Found) -> bool:
+        """Whether the project has made a cluster-wide object. One that names no namespace could be a namesake's."""
+        if HOME_LABEL in meta.labels(one.obj):
+            return True
+        with suppress_status(HTTPStatus.FORBIDDEN):
+            homes = {record.namespace for record in await list_records(self.client) if record.name == self.owner.name}
+            return homes == {self.owner.namespace} and is_made_by_dev(one.obj)
+        return False
+
+    async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> bool:
+        """Ask for the deletion of an object and return True, unless data that is to stay would go with it."""
+        name, uid = one.metadata["name"], one.metadata["uid"]
+        if not volumes:
+            return not await pruner.prune(*one)
+        if one.is_claim:
+            is_external = name in external or meta.annotations(one.obj).get(EXTERNAL_ANNOTATION) == "true"
+            if is_external or await is_lent(self.client, uid):
+                return False
+        with suppress_status(HTTPStatus.CONFLICT):  # it is gone, and someone else's object has its name
+            await delete_object(self.client, one.resource, name, meta.namespace(one.obj), uid)
+        return True
+
+    async def _wait_for(self, deleted: Sequence[Found]) -> None:
+        """Report each object once it is gone. Raise if one stays, so that what may have to finalize it stays too."""
+        problems = list(filter(None, await asyncio.gather(*map(self._wait_for_one, deleted))))
+        if problems:
+            remedy = (
+                "the rest is left in place: mend what has to finalize that, or remove the finalizers, and try again"
+            )
+            raise DevError("\n".join([*problems, remedy]))
+
+    async def _wait_for_one(self, one: Found) -> str:
+        try:
+            await wait_until_gone(self.client, one.resource, one.obj)
+        except SextantError as error:
+            return f"{one.name} is not deleted: {one_sentence(error)}"
+        self._deleted.append(one.name)
+        self.report(f"deleted {one.name}")
+        return ""
+
+    async def _stop(self, one: Found) -> None:
+        try:
+            if await hibernate(self.client, *one):
+                outcome = "is not deleted: its operator is asked to stop it until the next deployment"
+            else:
+                outcome = f"keeps running: the annotation {STOP_WITH} can name its operator's switch"
+        except (StatusError, DevError) as error:
+            outcome = f"keeps running: {one_sentence(error)}"
+        logger.warning("%s %s", one.name, outcome)
+
+    async def _why_it_stays(self, one: Found, *, volumes: bool) -> str:
+        name = one.metadata["name"]
+        if HOME_LABEL not in meta.labels(one.obj):
+            return "it may be older than the project"
+        if one.resource.kind == NAMESPACES.kind:
+            found, unlisted = await self._list_all(name, "", namespaced=True)
+            lasting = [other.name for other in found if _lasts(other)]
+            if lasting:
+                return f"it holds {lasting[0]}"
+            return f"it may hold a {unlisted[0]}" if unlisted else ""
+        obj = await self.client.get(one.resource, name)
+        if one.resource.kind == PERSISTENTVOLUMES.kind:
+            return "" if volumes and not await self._is_claimed(obj) else "it holds data"
+        if one.resource.kind not in DATA_KINDS:
+            return "it owns a volume claim"
+        served = (resource.type for resource in (await self.discovery.mapper()).preferred())
+        defined = next((kind for kind in served if f"{kind.plural}.{kind.group}" == name), None)
+        is_unused = defined is not None and await self._list(defined, "", "") == []
+        return "" if is_unused else f"objects of the kind {obj['spec']['names']['kind']} may depend on it"
+
+    async def _is_claimed(self, volume: JSONObject) -> bool:
+        claims = (await self.client.list(PERSISTENTVOLUMECLAIMS))["items"] or ()
+        return any(claim["spec"].get("volumeName") == meta.name(volume) for claim in claims)
+
+    async def _list_all(self, namespace: str, selector: str, *, namespaced: bool) -> tuple[list[Found], list[str]]:
+        """Return the objects of all kinds of one scope, and the kinds that cannot be listed."""
+        resources = [
+            resource.type
+            for resource in (await self.discovery.mapper()).preferred()
+            if resource.type.namespaced == namespaced
+            and {"list", "delete"} <= resource.verbs
+            and resource.type.kind != "Event"
+        ]
+
+        async def list_kind(resource: ResourceType) -> list[Found] | None:
+            listed = await self._list(resource, namespace, selector)
+            if listed is None and namespaced and not namespace:
+                return await self._list(resource, self.owner.namespace, selector)
+            return listed
+
+        lists = await asyncio.gather(*map(list_kind, resources))
+        unlisted = [resource.kind for resource, listed in zip(resources, lists, strict=True) if listed is None]
+        return [one for listed in lists for one in listed or ()], unlisted
+
+    async def _list(self, resource: ResourceType, namespace: str, selector: str) -> list[Found] | None:
+        """List the objects of one kind; None if that is forbidden or its aggregated API is unavailable."""
+        with suppress_status(HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE):
+            selection = Selection(labels=selector, metadata_only=True)
+            listed = await self.client.list(resource, namespace, selection=selection)
+            return [Found(resource, item["metadata"]) for item in listed["items"] or ()]
+        return None
+
+
+def _is_applied(metadata: JSONObject) -> bool:
+    """Whether ``dev`` has applied an object. A controller may copy the project's label to what it makes."""
+    managers = {entry.get("manager") for entry in metadata.get("managedFields") or ()}
+    return FIELD_MANAGER in managers and not metadata.get("ownerReferences")
+
+
+def _lasts(one: Found) -> bool:
+    """Whether an object would stay in its namespace, and somebody could miss it."""
+    is_derived = bool(one.metadata.get("ownerReferences")) or one.resource.kind == "Endpoints"
+    return one.is_claim or not (is_derived or one.name in _IN_EVERY_NAMESPACE)
+
+
+def _turn(one: Found) -> int:
+    """Order deletions: custom objects, hooks that would outlast their server, the rest, and claims once unmounted."""
+    if one.resource.group in _REQUEST_HOOKS:
+        return 1
+    if one.resource.group not in _BUILT_IN_GROUPS:
+        return 0
+    return 3 if one.is_claim else 2
