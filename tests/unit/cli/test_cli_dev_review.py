@@ -1,5 +1,6 @@
 """``sextant dev`` names the objects that reach beyond the project's namespace, and asks about the dangerous ones."""
 
+import base64
 import json
 import os
 import subprocess
@@ -84,16 +85,48 @@ def project(cluster, kube, tmp_path):
     return Project(cluster, kube, tmp_path)
 
 
-def test_without_a_terminal_a_binding_is_named_and_applied_unless_strict(project):
+def test_without_a_terminal_a_binding_needs_yes_and_ends_with_the_project(project):
     project.write(binding(project.name))
     named = f"warning: clusterrolebinding/{project.name} is cluster-wide, and grants cluster-admin to ServiceAccount"
-    refused = project.dev("--once", "--strict")
-    assert (refused.code, named in refused.err, project.is_bound()) == (1, True, False)
-    done = project.dev("--once")
-    assert (done.code, named in done.err, "--strict refuses" in done.err, project.is_bound()) == (0, True, True, True)
-    assert project.dev("--once", "--strict").code == 1
-    assert project.dev("--once", "--strict", "--yes").code == 0
-    assert f"kept clusterrolebinding/{project.name}, as it is cluster-wide" in project.dev("--delete").err
+    refused = project.dev("--once")
+    assert (refused.code, named in refused.err, "add --yes" in refused.err) == (1, True, True)
+    assert not project.is_bound()
+    assert (project.dev("--once", "--yes").code, project.is_bound()) == (0, True)
+    assert project.dev("--once").code == 1
+    deleted = project.dev("--delete")
+    assert (f"deleted clusterrolebinding/{project.name}" in deleted.err, project.is_bound()) == (True, False)
+
+
+def test_somebody_elses_secret_is_neither_overwritten_nor_deleted_until_it_is_adopted(project):
+    other = f"{project.name}-billing"
+    project.kube("create", "namespace", other)
+    project.kube("create", "secret", "generic", "db", "-n", other, "--from-literal=password=only-copy")
+
+    def password():
+        found = project.kube("get", "secret", "db", "-n", other, "-o", "jsonpath={.data.password}")
+        return base64.b64decode(found.out) if found.code == 0 else None
+
+    project.write(obj("v1", "ConfigMap", "a"), obj("v1", "Secret", "db", other, stringData={"password": "changeme"}))
+    refused = project.dev("--once", "--yes")
+    assert (refused.code, f"secret/db in {other}" in refused.err, "--adopt" in refused.err) == (1, True, True)
+    assert project.kube("get", "configmap", "a", "-n", project.name).code == 1, "nothing is applied"
+    assert (project.dev("--delete").code, password()) == (0, b"only-copy")
+    assert (project.dev("--once", "--adopt").code, password()) == (0, b"changeme")
+    assert project.dev("--once").code == 0
+    assert (project.dev("--delete").code, password()) == (0, None)
+    assert project.kube("get", "namespace", other).code == 0
+
+
+def test_a_cluster_wide_object_of_others_is_used_as_it_is_or_refused(project, tmp_path):
+    theirs = obj("scheduling.k8s.io/v1", "PriorityClass", project.name, value=1)
+    (tmp_path / "theirs.json").write_text(json.dumps(theirs))
+    project.kube("apply", "-f", tmp_path / "theirs.json")
+    project.write(theirs)
+    assert "is not the project's, and is used as it is" in project.dev("--once").err
+    project.write(theirs | {"description": "mine"})
+    assert "--adopt" in project.dev("--once").err
+    assert project.dev("--delete", "--volumes", "--yes").code == 0
+    assert project.kube("get", "priorityclass", project.name).code == 0
 
 
 @pytest.mark.ci
@@ -102,9 +135,9 @@ def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
     assert (project.at_terminal(b"\n"), project.is_bound()) == ((1, True), False)
     assert (project.at_terminal(b"y\n"), project.is_bound()) == ((0, True), True)
     assert [path.name for path in project.folder.iterdir()] == ["objects.json"]
-    assert project.dev("--once", "--strict").code == 0
+    assert project.dev("--once").code == 0
     project.write(binding(project.name) | {"subjects": [{"kind": "Group", "name": "others"}]})
-    assert project.dev("--once", "--strict").code == 1
+    assert project.dev("--once").code == 1
 
 
 @pytest.mark.parametrize(
@@ -137,7 +170,7 @@ def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
 )
 def test_what_needs_approval(project, manifest, reason):
     project.write(manifest)
-    refused = project.dev("--once", "--strict")
+    refused = project.dev("--once", "--adopt")
     assert (refused.code, reason in refused.err, "nothing is applied" in refused.err) == (1, True, True), refused.err
 
 
@@ -148,7 +181,7 @@ def test_a_cluster_role_is_named_with_its_verbs(project):
     ]
     aggregated = obj(f"{RBAC}/v1", "ClusterRole", "all", aggregationRule={"clusterRoleSelectors": [{}]})
     project.write(obj(f"{RBAC}/v1", "ClusterRole", "a", rules=rules), aggregated)
-    refused = project.dev("--once", "--strict").err
+    refused = project.dev("--once").err
     assert "clusterrole/a is cluster-wide, with the rights * on services; list/watch on pods, secrets\n" in refused
     assert "clusterrole/all is cluster-wide, with the rights of the roles that it aggregates" in refused
 
@@ -156,7 +189,7 @@ def test_a_cluster_role_is_named_with_its_verbs(project):
 def test_other_namespaces_and_cluster_wide_objects_are_only_named(project):
     priority = obj("scheduling.k8s.io/v1", "PriorityClass", project.name, value=1)
     project.write(priority, obj("v1", "ConfigMap", "a", f"{project.name}-b"), obj("v1", "ConfigMap", "own"), cron_job())
-    done = project.dev("--once", "--strict")
+    done = project.dev("--once")
     notes = [line for line in done.err.splitlines() if line.startswith(("note:", "warning:"))]
     assert (done.code, notes) == (
         0,
@@ -172,9 +205,9 @@ def test_a_namespace_that_was_adopted_keeps_its_pod_security_level(project):
     namespace = obj("v1", "Namespace", other)
     project.write(namespace | {"metadata": {"name": other, "labels": {enforce: "baseline"}}})
     for _ in range(2):
-        assert project.dev("--once", "--strict").code == 0
+        assert project.dev("--once").code == 0
     project.write(namespace | {"metadata": {"name": other, "labels": {enforce: "privileged"}}})
-    assert f"approval of namespace/{other}:" in project.dev("--once", "--strict").err
+    assert f"approval of namespace/{other}:" in project.dev("--once").err
 
 
 def test_the_operator_template_needs_no_approval_and_all_config_maps_do(project, tmp_path):
@@ -183,8 +216,8 @@ def test_the_operator_template_needs_no_approval_and_all_config_maps_do(project,
     (tmp_path / "definition.yaml").write_text(text.partition("\n---")[0])
     assert "customresourcedefinition" in project.kube("apply", "-f", tmp_path / "definition.yaml").out  # as `run` does
     (project.folder / "operator.yaml").write_text(text.replace("namespace: default", f"namespace: {project.name}"))
-    done = project.dev("--once", "--strict")
+    done = project.dev("--once")
     assert done.code == 0, done.err
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["patch"]}
     project.write(obj(f"{RBAC}/v1", "ClusterRole", f"{project.name}-more", rules=[rule]))
-    assert f"approval of clusterrole/{project.name}-more:" in project.dev("--once", "--strict").err
+    assert f"approval of clusterrole/{project.name}-more:" in project.dev("--once").err

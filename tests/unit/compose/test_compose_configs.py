@@ -1,7 +1,6 @@
 """Compose's keys become create bodies. The differential test compares the plain ones with Docker Compose."""
 
 import base64
-import hashlib
 import json
 import resource
 import subprocess
@@ -27,38 +26,6 @@ from sextant._project.workloads.translation import translate_model
 
 SERVER = "https://127.0.0.1:6443"
 UNATTENDED, STRICT, YES = Trust(), Trust(is_strict=True), Trust(approves_all=True)
-DEPLOYMENT_OF_0_3_0 = {
-    "apiVersion": "apps/v1",
-    "kind": "Deployment",
-    "metadata": {
-        "name": "a",
-        "annotations": {
-            "sextant.dev/depends-on": "",
-            "sextant.dev/compose-service": "a",
-            "sextant.dev/compose-project": "shop",
-        },
-    },
-    "spec": {
-        "selector": {"matchLabels": {"app.kubernetes.io/name": "a"}},
-        "strategy": {"type": "Recreate"},
-        "template": {
-            "metadata": {"labels": {"app.kubernetes.io/name": "a"}, "annotations": {"sextant.dev/restart": "no"}},
-            "spec": {
-                "containers": [
-                    {
-                        "name": "a",
-                        "image": "x",
-                        "securityContext": {"capabilities": {"add": ["NET_ADMIN"]}},
-                        "imagePullPolicy": "IfNotPresent",
-                    }
-                ],
-                "terminationGracePeriodSeconds": 10,
-                "enableServiceLinks": False,
-                "hostname": "a",
-            },
-        },
-    },
-}
 
 
 def answering(*, is_yes):
@@ -90,7 +57,8 @@ class Project:
         definition = self.define(text, rest, allowed)
         place = Place("shop", "dev-shop", self.data, is_rootless, trust.is_strict)
         plan = plan_project(definition, place, ["a"])
-        plan = self.plan = approve(plan, ["a"], trust, SERVER, self, self.said.append, owners=self.owners)
+        self.plan = plan
+        approve(plan, ["a"], trust, SERVER, self, self.said.append, owners=self.owners)
         self.warnings = "\n".join(plan.warnings)
         named = [{key: one.name for key, one in kind.items()} for kind in (plan.networks, plan.volumes)]
         body = plan.services["a"].create_body(1, Names(*named, {"b": [{"Id": "b1", "Names": ["/shop-b-1"]}]}))
@@ -121,7 +89,6 @@ def test_cpu_shares_stay_in_the_kernels_range(project):
     ("text", "rest", "warning"),
     [
         ("logging: {driver: fluentd, options: {fluentd-address: a}}", "", "logging.driver fluentd"),
-        ("logging: {options: {colour: red, max-size: 1m}}", "", "logging.options colour"),
         ("gpus: all, runtime: nvidia", "", "gpus"),
         ("devices: [nvidia.com/gpu=all, /dev/absent]", "", "devices /dev/absent"),
         ("platform: linux/s390x, storage_opt: {size: 1g}, cgroup_parent: a", "", "platform linux/s390x"),
@@ -139,12 +106,39 @@ def test_cpu_shares_stay_in_the_kernels_range(project):
             "driver overlay",
         ),
         ("tmpfs: ['/a:rbind,size=1m']", "", "tmpfs rbind"),
+        ("secrets: [s]", "secrets: {s: {external: true}}", "the secret s"),
+        ("configs: [c]", "configs: {c: {file: ../outside}}", "the config c: .*--allow-path"),
+        ("ports: ['192.0.2.1:80:80']", "", "ports 80:80/tcp: .*SEXTANT_COMPOSE_HOST_IPS=1"),
+        ("ports: ['80:80/sctp']", "", "ports 80:80/sctp"),
+        ("provider: {type: model}", "", "provider"),
     ],
 )
-def test_what_the_engine_would_refuse_is_left_out(project, text, rest, warning):
-    project.create(text, rest, YES)
+def test_a_demand_that_cannot_be_met_is_refused(project, text, rest, warning):
+    with pytest.raises(DevError, match=f"(?s)demands what cannot be given.*service a: [a-z.]*{warning}"):
+        project.create(text, rest, YES)
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("logging: {options: {colour: red, max-size: 1m}}", "logging.options colour"),
+        ("deploy: {placement: {constraints: [a]}}", "deploy.placement"),
+        ("network_mode: host, ports: [80]", "ports"),
+        ("volumes: ['/etc/localtime:/etc/localtime:ro']", "the bind mount at /etc/localtime"),
+    ],
+)
+def test_a_hint_is_left_out_with_a_warning(project, text, warning):
+    project.create(text, trust=YES)
     assert f"ignoring {warning}" in project.warnings
     assert any(warning in one.reason for one in project.plan.services["a"].dropped)
+
+
+def test_only_with_any_port_may_the_engine_choose_another(project):
+    definition = project.define("ports: ['5432:5432']")
+    places = (Place("shop", "dev-shop", project.data, any_port=any_port) for any_port in (False, True))
+    exact, movable = (plan_project(definition, place, ["a"]).services["a"] for place in places)
+    assert ("AnyPort" in exact.extension["Ports"], movable.extension["Ports"]["AnyPort"]) == (False, True)
+    assert exact.hash != movable.hash
 
 
 @pytest.mark.parametrize(
@@ -185,6 +179,8 @@ def test_privileges_need_an_approval_which_is_remembered(project, text, rest):
     with pytest.raises(DevError, match="for lack of an approval of service/a"):
         project.create(text, rest, STRICT, allowed)
     if text != "volumes: ['.:/app']":  # only --strict asks for that
+        with pytest.raises(DevError, match=r"for lack of an approval of service/a: .* add --yes"):
+            project.create(text, rest, UNATTENDED, allowed)
         project.create(text, rest, answering(is_yes=True), allowed)
         project.create(text, rest, STRICT, allowed)
         with pytest.raises(DevError, match="for lack of an approval"):
@@ -210,21 +206,16 @@ def test_privileges_need_an_approval_which_is_remembered(project, text, rest):
         ("use_api_socket: true", "Mounts"),
     ],
 )
-def test_a_privilege_that_was_ignored_is_left_out_without_an_approval(project, text, field):
+def test_a_service_does_not_start_without_the_approval_of_any_privilege(project, text, field):
     rest = "  b: {image: x, privileged: true}"
     for trust in (UNATTENDED, STRICT, answering(is_yes=False)):
-        assert field not in project.create(text, rest, trust)
-        assert "it needs an approval" in project.warnings
+        with pytest.raises(DevError, match="for lack of an approval"):
+            project.create(text, rest, trust)
     for trust in (YES, answering(is_yes=True), STRICT):
         assert field in project.create(text, rest, trust)
 
 
-def test_a_withheld_network_or_hook_fails_closed(project):
-    assert (
-        project.create("network_mode: 'container:vpn', post_start: [{command: a, privileged: true}]")["NetworkMode"]
-        == "none"
-    )
-    assert project.plan.services["a"].hooks["post_start"] == [{"command": ["a"]}]
+def test_the_network_host_cannot_be_named_by_its_id(project):
     project.existing["/networks/ab"] = {"Driver": "host"}
     with pytest.raises(DevError, match="the ID of the network host"):
         project.create("network_mode: ab")
@@ -236,34 +227,22 @@ def test_nothing_is_created_before_its_approval(project):
         plan.services["a"].create_body(1, Names({}, {}, {}))
 
 
-def test_an_approval_of_0_3_0_counts_for_what_it_covered(project):
-    content = json.dumps([str(project.folder), f"{SERVER} dev-shop", DEPLOYMENT_OF_0_3_0], sort_keys=True)
-    (project.data / "approvals/v1").mkdir(parents=True)
-    (project.data / "approvals/v1" / hashlib.sha256(content.encode()).hexdigest()).touch()
-    created = project.create("cap_add: [NET_ADMIN], devices: [/dev/null]", trust=STRICT)
-    assert (created["CapAdd"], "Devices" in created) == (["CAP_NET_ADMIN"], False)
-    with_hook = "cap_add: [NET_ADMIN], post_start: [{command: x}]"
-    project.create(with_hook, trust=STRICT)
-    assert not project.plan.services["a"].hooks
-    with pytest.raises(DevError):
-        project.create(with_hook, trust=answering(is_yes=False))
-
-
 def test_a_network_that_is_named_host_is_the_machines(project):
-    text, rest = "sysctls: {net.core.somaxconn: 9}", "networks: {default: {name: host, external: true}}"
+    text, rest = "", "networks: {default: {name: host, external: true}}"
     assert project.create(text, rest, YES)["NetworkMode"] == "host"
-    withheld = project.create(text, rest)
-    assert (withheld["NetworkMode"], "Sysctls" in withheld) == ("bridge", False)
+    with pytest.raises(DevError, match="for lack of an approval"):
+        project.create(text, rest)
 
 
-@pytest.mark.parametrize(("can_raise", "trust", "limit"), [(True, YES, -1), (True, UNATTENDED, 64), (False, YES, 64)])
-def test_a_hard_limit_is_raised_after_an_approval(project, monkeypatch, can_raise, trust, limit):
-    monkeypatch.setattr(security, "can_raise_hard_limits", lambda: can_raise)
+def test_a_hard_limit_is_raised_after_an_approval_or_refused(project, monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _: (64, 64))
-    assert project.create("ulimits: {memlock: -1}", "", trust)["Ulimits"] == [
-        {"Name": "memlock", "Soft": limit, "Hard": limit}
-    ]
-    assert ("bootstrap.memory_lock" in project.warnings) == (limit != -1)
+    monkeypatch.setattr(security, "can_raise_hard_limits", lambda: True)
+    assert project.create("ulimits: {memlock: -1}", "", YES)["Ulimits"] == [{"Name": "memlock", "Soft": -1, "Hard": -1}]
+    with pytest.raises(DevError, match="for lack of an approval"):
+        project.create("ulimits: {memlock: -1}")
+    monkeypatch.setattr(security, "can_raise_hard_limits", lambda: False)
+    with pytest.raises(DevError, match=r"ulimits\.memlock -1: the hard limit is 64.*bootstrap\.memory_lock"):
+        project.create("ulimits: {memlock: -1}", "", YES)
 
 
 @pytest.mark.parametrize(
@@ -273,12 +252,12 @@ def test_a_hard_limit_is_raised_after_an_approval(project, monkeypatch, can_rais
         ("volumes: ['./link:/a']", ""),
         ("volumes: ['data:/a']", "volumes: {data: {driver_opts: {type: nfs, device: ':/a'}}}"),
         ("volumes: ['data:/a']", "volumes: {data: {driver_opts: {type: none, o: rbind, device: /srv}}}"),
-        ("volumes_from: ['container:other']", ""),
+        ("volumes: ['../outside:/a:ro']", ""),
     ],
 )
-def test_a_missing_writable_mount_stops_the_service(project, text, rest):
+def test_a_missing_mount_stops_the_service(project, text, rest):
     (project.folder / "link").symlink_to("../outside")
-    with pytest.raises(DevError, match="would lack a mount"):
+    with pytest.raises(DevError, match="demands what cannot be given"):
         project.create(text, rest)
 
 
@@ -341,12 +320,15 @@ def test_a_workload_does_not_run_without_its_isolation(project, text):
         require_demands(translation, translation.objects)
 
 
-def test_a_workload_keeps_to_its_internal_network_and_needs_no_token(project):
+def test_a_workload_does_not_run_on_internal_networks_alone(project):
     rest = "  b: {image: x, networks: [back, default]}\nnetworks: {back: {internal: true}}"
-    translation = translate_model(project.define("networks: [back], volumes: ['./s:/run/secrets:ro']", rest).model)
+    translation = translate_model(project.define("networks: [back]", rest).model)
+    with pytest.raises(DevError, match=r"\Aservice a is not started.*networks that are all internal[^\n]*\Z"):
+        require_demands(translation, translation.objects)
+
+
+def test_a_workload_with_a_read_only_folder_of_secrets_needs_no_token(project):
+    translation = translate_model(project.define("volumes: ['./s:/run/secrets:ro']", "  b: {image: x}").model)
     complete(translation, translation.objects, {}, {"x": {}}, None)
     templates = [obj["spec"]["template"] for obj in translation.objects if obj["kind"] == "Deployment"]
-    [policy] = [obj["spec"] for obj in translation.objects if obj["kind"] == "NetworkPolicy"]
-    selector = policy["podSelector"]["matchLabels"].items()
-    assert [selector <= one["metadata"]["labels"].items() for one in templates] == [True, False]
     assert [one["spec"].get("automountServiceAccountToken") for one in templates] == [False, None]

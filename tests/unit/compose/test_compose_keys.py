@@ -31,6 +31,7 @@ class Both:
         translation = translate_model(definition.model, definition.boundary, is_exact=True)
         self.pod = translation.objects[0]["spec"]["template"]["spec"]
         self.workload_warnings = translation.warnings
+        self.unmet_by_workload = [one.key for one in translation.unmet]
 
 
 @pytest.fixture
@@ -73,11 +74,17 @@ def test_a_new_key_for_a_field_that_pods_express_works_for_both_backends(both, a
         ("healthcheck.jitter", "Config.Healthcheck.Jitter", "healthcheck: {test: b, jitter: a}"),
     ],
 )
-def test_a_new_key_for_another_field_reaches_containers_and_is_named_for_workloads(both, add_key, key, field, text):
+def test_a_new_key_for_another_field_reaches_containers_and_is_refused_for_workloads(both, add_key, key, field, text):
     add_key(key, field=field)
     result = both(text)
     assert (lookup(result.fields, field.partition(".")[2]), result.container_warnings) == ("a", [])
-    assert result.workload_warnings == [f"compose.yaml: service a: ignoring {key}"]
+    assert result.unmet_by_workload == [key]
+
+
+def test_a_new_refused_key_stops_the_service(both, add_key):
+    add_key("colour", refused="it has no screen")
+    with pytest.raises(DevError, match="service a: colour red: it has no screen"):
+        both("colour: red")
 
 
 def test_a_new_ignored_key_is_named_by_both_backends(both, add_key):
@@ -90,16 +97,16 @@ def test_a_new_ignored_key_is_named_by_both_backends(both, add_key):
 @pytest.mark.parametrize("table", TABLES)
 def test_each_key_has_one_meaning(table):
     rows = getattr(schema, table)
-    unclear = [key for key, row in rows.items() if [row.field, row.read_by, row.ignored].count("") != 2]
-    assert unclear == [], "give these keys exactly one of field, read_by and ignored"
+    unclear = [key for key, row in rows.items() if [row.field, row.read_by, row.ignored, row.refused].count("") != 3]
+    assert unclear == [], "give these keys exactly one of field, read_by, ignored and refused"
 
 
 @pytest.mark.parametrize(
     ("section", "keys"),
     [
         ("volumes", ["name", "external", "labels", "driver", "driver_opts"]),
-        ("secrets", [*files.IGNORED, *["name", "external", "file", "environment"]]),
-        ("configs", [*files.IGNORED, *["name", "external", "file", "environment", "content"]]),
+        ("secrets", [*files.HINTS, *files.REFUSED, *["name", "external", "file", "environment"]]),
+        ("configs", [*files.HINTS, *files.REFUSED, *["name", "external", "file", "environment", "content"]]),
     ],
 )
 def test_each_key_of_a_volume_or_file_is_accounted_for(section, keys):
@@ -123,7 +130,7 @@ def test_each_field_is_in_a_part_that_the_backends_read():
 
 def test_each_honoured_key_is_compared_with_docker():
     services = generator.generate(1, "/dev/disk")["services"].values()
-    honoured = [key for key, row in schema.SERVICE_KEYS.items() if not row.ignored]
+    honoured = [key for key, row in schema.SERVICE_KEYS.items() if not (row.ignored or row.refused)]
     absent = {key for key in honoured if all(lookup(service, key) is None for service in services)}
     excused = set(" ".join(generator.NOT_GENERATED.values()).split())
     assert absent - excused == set(), "add these keys to FEATURES in tests/support/docker/compose/generator.py"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from sextant._project.errors import DevError
 from sextant._project.trust.approval import Trust
 from sextant.api.docker_annotations import UNRESTRICTED_FOLDERS
 from tests.unit.compose.test_compose_configs import Project
@@ -41,9 +42,9 @@ def test_yes_approves_only_a_service_that_names_a_withheld_capability(tmp_path, 
     assert is_unrestricted(Project(tmp_path), text, Trust(approves_all=True)) == expected
 
 
-def test_without_a_terminal_the_service_starts_restricted_and_the_rule_is_named(tmp_path):
+def test_with_yes_the_service_starts_restricted_and_the_rule_is_named(tmp_path):
     project = Project(tmp_path)
-    assert not is_unrestricted(project, ASKS, Trust())
+    assert not is_unrestricted(project, ASKS, Trust(approves_all=True))
     assert "service a: a writable bind mount takes away SETFCAP, MKNOD" in project.said[-1]
     assert "list SETFCAP in its cap_add, and run" in project.said[-1]
 
@@ -53,8 +54,11 @@ def test_the_question_follows_another_and_is_not_repeated(tmp_path, answer):
     project = Project(tmp_path)
     assert is_unrestricted(project, ASKS, terminal(True, answer)) == answer
     assert is_unrestricted(project, ASKS, terminal()) == answer
-    assert not is_unrestricted(project, f"{ASKS}, user: other", Trust()), "the service has changed"
+    assert not is_unrestricted(project, f"{ASKS}, user: other", terminal(True, False)), "the service has changed"
 
 
-def test_a_service_that_needs_no_other_approval_starts_without_a_question(tmp_path):
-    assert not is_unrestricted(Project(tmp_path), f"cap_add: [SETFCAP], {WRITES}", terminal())
+def test_a_service_that_names_a_withheld_capability_does_not_start_without_it(tmp_path):
+    project, text = Project(tmp_path), f"cap_add: [SETFCAP], {WRITES}"
+    with pytest.raises(DevError, match="add --yes"):
+        is_unrestricted(project, text, Trust())
+    assert is_unrestricted(project, text, terminal(True))

@@ -82,8 +82,8 @@ async def test_a_compose_build_gets_the_projects_secrets_and_approved_ssh_source
     fill(shop, {"../outside.txt": "three", "key": "", "agent": ""})
     monkeypatch.setenv("SSH_AUTH_SOCK", str(shop / "agent"))
     compose = find_contents(shop, "shop", (), Boundary.of(shop)).compose
-    [source], [warning] = compose.sources, compose.warnings
-    assert "ignoring the build secret outside" in warning
+    [source], [unmet] = compose.sources, compose.unmet
+    assert "the build secret outside" in unmet.problem
     secrets = (await build(source)).secrets
     assert (secrets.values, secrets.ssh) == ({"own": b"one", "token": b"two"}, {})
     assert (await build(source, {"default": "/named"})).secrets.ssh == {"default": "/named"}

@@ -88,7 +88,7 @@ async def test_the_front_end_comes_first_and_a_taken_port_is_replaced(tmp_path):
     taken, free = free_port(), free_port()
     text = f"services: {{cache: {{image: redis, ports: ['{free}:6379']}}, site: {{image: a, ports: ['{taken}:80']}}}}"
     objects = (await read(tmp_path, {"docker-compose.yml": text})).objects
-    site, cache = expose(objects, {}, ports := LocalPorts([], "shop", {taken}), None)
+    site, cache = expose(objects, {}, ports := LocalPorts([], "shop", {taken}, any_port=True), None)
     reason = f"port {taken} is reserved for the cluster's own systems"
     assert ports.warnings == [f"site is published at port {site.port} in place of {taken}: {reason}"]
     assert (site.name, cache.name, cache.port) == ("site", "cache", free)
@@ -201,4 +201,4 @@ async def test_a_raw_env_file_is_not_parsed_and_an_unset_variable_hides_a_files(
     project = await read(tmp_path, files)
     (container,) = workloads.containers_of(named(project, "deployment/a"))
     assert container["env"] == [{"name": "KEY", "value": '"pa$$s" # x'}]
-    assert "ignoring the empty entrypoint or command" in project.contents.compose.warnings[0]
+    assert ("args" in container, project.contents.compose.unmet) == (False, [])

@@ -1,4 +1,4 @@
-"""A Compose service gets every writable mount that it names or does not start, and has time to stop."""
+"""A Compose service gets every mount that it names or does not start, and has time to stop."""
 
 import os
 import stat
@@ -36,27 +36,29 @@ def check(project, keys, **options):
 @pytest.mark.parametrize(
     ("keys", "advice"),
     [
-        ("volumes: ['../outside:/data:rw']", "--allow-path .*/outside$"),
-        ("volumes: ['./link:/data:rw']", "--allow-path .*/outside$"),
-        ("volumes: ['bound:/data:rw']", "--allow-path /srv/outside$"),
-        ("volumes: ['/sys/../srv/outside:/data:rw']", "--allow-path /srv/outside$"),
-        ("volumes: ['../outside:/etc/timezone:rw']", "--allow-path .*/outside$"),
+        ("volumes: ['../outside:/data:rw']", "--allow-path .*/outside\n"),
+        ("volumes: ['./link:/data:rw']", "--allow-path .*/outside\n"),
+        ("volumes: ['bound:/data:rw']", "--allow-path /srv/outside\n"),
+        ("volumes: ['/sys/../srv/outside:/data:rw']", "--allow-path /srv/outside\n"),
+        ("volumes: ['../outside:/etc/timezone:rw']", "--allow-path .*/outside\n"),
         ("volumes: ['share:/data:rw']", "driver_opts"),
         ("volumes: ['plugin:/data:rw']", "driver"),
+        ("volumes: ['memory:/data:rw']", "driver_opts"),
         ("volumes: ['plain:data:rw']", "absolute path"),
         ("volumes: ['plain:/data:rw'], configs: [data]", "mounted too"),
         ("volumes: [{type: cluster, source: s, target: /data, read_only: false}]", "type cluster"),
         ("volumes_from: ['container:other:rw']", "not a service"),
     ],
 )
-def test_a_missing_mount_is_refused_if_it_is_writable_and_the_cluster_local(project, keys, advice):
+def test_a_missing_mount_is_refused(project, keys, advice):
     (project.root / "link").symlink_to("../outside")
     with pytest.raises(DevError, match=f"service a: .*{advice}"):
         check(project, keys)
     require_demands(project.translation, [project["service/a"]])  # a manifest has replaced the workload
-    check(project, keys.replace(":rw", ":ro").replace("false", "true"))
-    check(project, keys, is_local=False)
-    assert project.warnings
+    with pytest.raises(DevError, match=f"service a: .*{advice}"):
+        check(project, keys.replace(":rw", ":ro").replace("false", "true"))
+    with pytest.raises(DevError, match=f"service a: .*{advice}"):
+        check(project, keys, is_local=False)
 
 
 @pytest.mark.parametrize("source", ["../outside", "./.git"])
@@ -72,7 +74,7 @@ def test_an_allowed_folder_is_created_and_a_socket_is_not(project):
 
 
 def test_mounts_that_hold_no_data_only_warn(project):
-    check(project, "volumes: ['/run/test/docker.sock:/var/run/docker.sock', 'memory:/m']")
+    check(project, "volumes: ['/run/test/docker.sock:/var/run/docker.sock']")
     assert "Docker's socket" in project.warnings[0]
 
 

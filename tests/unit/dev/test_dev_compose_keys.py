@@ -32,12 +32,11 @@ class Project:
         self.translation = translate_model(model, boundary, is_local=is_local)
         self.objects = copy.deepcopy(self.translation.objects)
         self.warnings = [text.removeprefix("compose.yaml: ") for text in self.translation.warnings]
+        self.unmet = list(map(str, self.translation.unmet))
         return self
 
     def complete(self, config, node=NODE):
-        warnings = complete(self.translation, self.objects, {"a": config}, {"pulled": config}, node)
-        self.restart_warnings = [text for text in warnings if "'restart'" in text]
-        return [text for text in warnings if text not in self.restart_warnings]
+        return complete(self.translation, self.objects, {"a": config}, {"pulled": config}, node)
 
     def __getitem__(self, name):
         return next(obj for obj in self.objects if workloads.describe(obj) == name)
@@ -161,7 +160,8 @@ def test_another_cluster_gets_nothing_of_this_machine_and_says_so(project):
     assert project.translation.sources[0].bind_mounts == ()
     assert "annotations" not in project.template()["metadata"]
     assert project["service/api"]["spec"] == project["service/a"]["spec"]
-    assert ["local cluster" in warning for warning in project.warnings] == [True] * 4
+    assert ["local cluster" in text for text in project.warnings + project.unmet] == [True] * 4
+    assert [one.key for one in project.translation.unmet] == ["user", "volumes"]
 
 
 def test_without_root_a_service_keeps_its_user_and_its_volumes_sharers_learn_it(project):
@@ -197,7 +197,7 @@ def test_a_secret_outside_the_project_is_not_read(project):
     (project.root / "key").symlink_to("../key")
     project.read("a: {image: x, secrets: [key]}", "secrets: {key: {file: key}}")
     assert [obj["kind"] for obj in project.objects] == ["Deployment", "Service"]
-    assert "--allow-path" in project.warnings[0]
+    assert "--allow-path" in project.unmet[0]
 
 
 def test_dependencies_are_ordered_and_one_off_services_end(project):
@@ -214,7 +214,7 @@ def test_dependencies_are_ordered_and_one_off_services_end(project):
     assert set(order["deployment/a"].split(",")) == {"migrate=service_completed_successfully", "my-db=service_healthy"}
     assert order["job/migrate"] == "my-db=service_started"
     assert (project["job/migrate"]["spec"]["backoffLimit"], project["deployment/a"]["spec"]["replicas"]) == (2, 2)
-    assert [name for name in ("a", "my-db", "seed") if may_complete(project, name)] == ["seed"]
+    assert [name for name in ("a", "my-db", "seed") if may_complete(project, name)] == ["a", "seed"]
 
 
 def may_complete(project, name):
@@ -222,14 +222,11 @@ def may_complete(project, name):
 
 
 @pytest.mark.parametrize(
-    ("command", "is_server"), [("null", True), ("-c fsync=off", True), ("postgres -d", True), ("psql -f a.sql", False)]
+    ("keys", "is_filtered"), [("", True), ("privileged: true", False), ("security_opt: ['seccomp:unconfined']", False)]
 )
-def test_the_server_of_an_image_is_always_restarted(project, command, is_server):
-    project.read(f"a: {{image: pulled, command: {command}}}").complete(
-        {"Cmd": ["postgres"], "ExposedPorts": {"5432/tcp": {}}}
-    )
-    assert may_complete(project, "a") != is_server
-    assert bool(project.restart_warnings) != is_server, "a script that fails is run again"
+def test_a_service_has_dockers_seccomp_filter(project, keys, is_filtered):
+    context = project.read(f"a: {{image: x, {keys}}}").template()["spec"].get("securityContext", {})
+    assert context.get("seccompProfile") == ({"type": "RuntimeDefault"} if is_filtered else None)
 
 
 def test_every_name_of_a_service_leads_to_all_its_ports(project):
@@ -245,7 +242,7 @@ def test_every_name_of_a_service_leads_to_all_its_ports(project):
     assert project["service/a"]["spec"]["ports"][2] == {"name": "udp-53", "port": 53, "protocol": "UDP"}
     assert project["service/a-port-8001"]["spec"]["ports"] == [{"port": 8001, "targetPort": 81}]
     assert [project.template(name)["spec"]["hostname"] for name in ("a", "my-db")] == ["a", "pg"]
-    assert "service My_DB: ignoring the host name a for My_DB, as it leads to a" in project.warnings
+    assert project.unmet == ["service My_DB: the host name a for My_DB, as it leads to a"]
     assert project.complete({}) == []
     assert project.template()["spec"]["hostAliases"] == [
         {"ip": "::1", "hostnames": ["other"]},
@@ -279,7 +276,10 @@ def test_every_name_of_a_service_leads_to_all_its_ports(project):
         (
             "sysctls: [net.ipv4.tcp_syncookies=0]",
             "securityContext",
-            {"sysctls": [{"name": "net.ipv4.tcp_syncookies", "value": "0"}]},
+            {
+                "sysctls": [{"name": "net.ipv4.tcp_syncookies", "value": "0"}],
+                "seccompProfile": {"type": "RuntimeDefault"},
+            },
         ),
         ("pull_policy: always", "imagePullPolicy", "Always"),
     ],
@@ -287,7 +287,7 @@ def test_every_name_of_a_service_leads_to_all_its_ports(project):
 def test_keys_of_the_process(project, keys, field, value):
     template = project.read(f"a: {{image: x, {keys}}}").template()
     assert (template["metadata"] | template["spec"] | project.container())[field] == value
-    assert project.warnings == []
+    assert project.warnings == project.unmet == []
 
 
 def test_memory_backed_mounts_have_their_size(project):
@@ -296,7 +296,7 @@ def test_memory_backed_mounts_have_their_size(project):
         "/run": "1024",
         "/dev/shm": "1048576",
     }
-    assert project.warnings == ["service a: ignoring the options mode of the tmpfs /run"]
+    assert project.unmet == ["service a: the options mode of the tmpfs /run: a workload lacks them"]
 
 
 @pytest.mark.parametrize("keys", ["privileged: true", "network_mode: host", "pid: host", "cap_add: [NET_ADMIN]"])
@@ -313,19 +313,19 @@ def test_services_with_one_build_share_it_with_its_watch_rules(project):
     assert "service a: ignoring develop.watch.exec.user" in project.warnings
 
 
-def test_whatever_is_not_honoured_is_named(project):
+def test_whatever_is_not_honoured_is_refused_unless_it_is_a_hint(project):
     project.read(
         "a: {image: x, ulimits: {nofile: 9}, deploy: {resources: {limits: {pids: 9}}}, networks: {n: {priority: 1}}, "
         "develop: {watch: [{path: ., action: rebuild}]}, volumes: ['.:/a:rshared', 'data:/v']}, b: {image: x}",
-        "networks: {n: {internal: true}}\nvolumes: {data: {driver: nfs}}",
+        "networks: {n: {labels: [a]}}\nvolumes: {data: {driver: nfs}}",
     )
     assert set(project.warnings) == {
-        "service a: ignoring deploy.resources.limits.pids, develop.watch",
+        "service a: ignoring develop.watch",
         "service a: ignoring networks.n.priority",
-        "service a: ignoring volumes.bind.propagation",
-        "networks do not separate services: each reaches all the others",
-        "volume data: ignoring driver",
+        "service a: ignoring networks.n.labels",
     }
+    keys = {one.key for one in project.translation.unmet}
+    assert keys == {"deploy.resources.limits.pids", "volumes.bind.propagation", "volumes"}
 
 
 @pytest.mark.parametrize(
@@ -349,15 +349,20 @@ def test_what_cannot_work_is_refused(project, keys, rest, message):
 @pytest.mark.parametrize(
     ("keys", "warning"),
     [
-        ("deploy: {restart_policy: {max_attempts: 2}}", "ignoring max_attempts"),
-        ("ports: [80, '80:81']", "not publishing the port 81, as 80 leads to 80"),
-        ("sysctls: {net.core.somaxconn: 9}", "ignoring sysctls net.core.somaxconn"),
-        ("sysctls: {net.ipv4.tcp_syncookies: 0}, network_mode: host", "ignoring sysctls net.ipv4.tcp_syncookies"),
-        ("stop_signal: SIGNONE", "ignoring stop_signal SIGNONE"),
+        ("deploy: {restart_policy: {max_attempts: 2}}", "max_attempts"),
+        ("ports: [80, '80:81']", "the port 81, as 80 leads to 80"),
+        ("sysctls: {net.core.somaxconn: 9}", "sysctls net.core.somaxconn"),
+        ("sysctls: {net.ipv4.tcp_syncookies: 0}, network_mode: host", "sysctls net.ipv4.tcp_syncookies"),
+        ("stop_signal: SIGNONE", "stop_signal SIGNONE"),
+        ("dns: 192.0.2.1", "dns"),
+        ("post_start: [{command: a}]", "post_start"),
+        ("logging: {driver: none}", "logging.driver"),
+        ("ports: ['192.0.2.1:8080:80']", "the address 192.0.2.1"),
+        ("build: {context: ., ulimits: {nofile: 9}}", "build.ulimits"),
     ],
 )
-def test_what_is_approximated_is_named(project, keys, warning):
-    (text,) = project.read(f"a: {{image: x, {keys}}}, b: {{image: x}}").warnings
+def test_what_a_workload_would_only_approximate_is_refused(project, keys, warning):
+    (text,) = project.read(f"a: {{image: x, {keys}}}, b: {{image: x}}").unmet
     assert warning in text
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from sextant._project.builds.options import DevOptions
 from sextant._project.deploying import ports
+from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.placement import Placer
 from sextant._project.records import find_project
@@ -32,7 +33,7 @@ def objects_of(options):
 @pytest.mark.parametrize(
     ("keys", "annotation", "in_dev", "in_compose"),
     [
-        ("", "restart", None, "no"),
+        ("", "restart", "no", "no"),
         ("restart: 'no'", "restart", "no", "no"),
         ("restart: 'on-failure:3'", "restart", "on-failure:3", "on-failure:3"),
         ("restart: unless-stopped", "restart", None, None),
@@ -47,19 +48,35 @@ def test_what_the_node_is_asked_for(tmp_path, keys, annotation, in_dev, in_compo
         assert workload["spec"]["template"]["metadata"]["annotations"].get(f"sextant.dev/{annotation}") == expected
 
 
-@pytest.mark.parametrize("is_exact", [False, True])
-def test_dev_names_each_service_that_it_restarts_unasked(tmp_path, is_exact):
-    services = (
-        "web: {image: x, ports: [80], depends_on: {job: {condition: service_completed_successfully}}}, "
-        "db: {image: server}, worker: {image: x}, job: {image: x}, once: {image: x, ports: [81], restart: 'no'}"
-    )
-    translation, node = options_of(tmp_path, services, is_exact=is_exact).contents().compose, LocalNode("10.244.0.1")
-    images = {"x": {}, "server": {"ExposedPorts": {"5432/tcp": {}}}}
-    said = complete(translation, translation.objects, {}, images, node)
-    said += restart_notes(translation, translation.objects, node)
-    warning = "service worker: it has no 'restart', but unlike in Compose it runs again if it fails"
-    note = "unlike in Compose, a service without 'restart' runs again when it ends (web, db)"
-    assert said == ([] if is_exact else [warning, f'{note}; restart: "no" prevents that'])
+def test_another_cluster_names_each_service_that_it_restarts_unasked_and_refuses_a_limit(tmp_path):
+    services = "web: {image: x}, db: {image: x, restart: always}, once: {image: x, restart: 'no'}"
+    translation = options_of(tmp_path, services, is_exact=False).contents(is_local=False).compose
+    note = "unlike in Compose, a service without 'restart' runs again when it ends (web)"
+    assert restart_notes(translation, translation.objects, None) == [note]
+    assert [(one.service, one.key) for one in translation.unmet] == [("once", "restart")]
+
+
+@pytest.mark.parametrize("written", ["5000:80", "5000:80/udp"])
+def test_a_port_that_the_file_names_is_given_or_refused(tmp_path, monkeypatch, written):
+    monkeypatch.setattr(ports, "require_free", lambda *_: None)
+    monkeypatch.setattr(ports, "_is_free_for_udp", lambda _: True)
+
+    def deploy(name, live, **options):
+        _, *services = objects_of(options_of(tmp_path / name, f"{name}: {{image: x, ports: ['{written}']}}")).values()
+        ports.expose(services, {}, ports.LocalPorts(live, name, **options), None)
+        return [obj for obj in services if obj["spec"].get("type") == "LoadBalancer"]
+
+    first = deploy("shop", [])
+    with pytest.raises(DevError, match=r"blog cannot be published at (UDP )?port 5000.*--any-port"):
+        deploy("blog", first)
+    assert deploy("blog", first, any_port=True)[0]["spec"]["ports"][0]["port"] == 8080
+
+
+def test_a_privileged_port_is_refused_unless_the_file_leaves_the_choice(tmp_path):
+    ports.refuse_privileged_ports(list(objects_of(options_of(tmp_path, "a: {image: x, ports: [80]}")).values()))
+    named = list(objects_of(options_of(tmp_path, "a: {image: x, ports: ['80:80']}")).values())
+    with pytest.raises(DevError, match=r"port 80, .*--any-port takes 8080"):
+        ports.refuse_privileged_ports(named)
 
 
 def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):
@@ -169,21 +186,19 @@ def test_a_secret_has_its_owner_and_mode(tmp_path, is_exact):
     assert "secrets" not in " ".join(options.contents().compose.warnings)
 
 
-def test_a_secret_whose_owner_is_no_number_stays_readable_with_a_warning(tmp_path):
-    service = "a: {image: x, secrets: [{source: s, uid: postgres, gid: '2', mode: 0400}]}"
+@pytest.mark.parametrize(("uid", "is_local"), [("postgres", True), ("'70'", False)])
+def test_a_secret_that_cannot_get_its_owner_is_refused(tmp_path, uid, is_local):
+    service = f"a: {{image: x, secrets: [{{source: s, uid: {uid}, gid: '2', mode: 0400}}]}}"
     options = options_of(tmp_path, service, "secrets: {s: {file: compose.yaml}}", is_exact=False)
-    pod = objects_of(options)["deployment/a"]["spec"]["template"]
-    assert pod["spec"]["volumes"][0]["secret"]["defaultMode"] == 0o444
-    assert "sextant.dev/file-owners" not in pod["metadata"]["annotations"]
-    assert "ignoring secrets.uid, secrets.gid, secrets.mode: root owns" in " ".join(options.contents().compose.warnings)
+    assert [one.key for one in options.contents(is_local=is_local).compose.unmet] == ["secrets"]
 
 
 @pytest.mark.parametrize("is_exact", [False, True])
-def test_a_networks_addresses_are_named_as_ignored(tmp_path, is_exact):
+def test_a_networks_addresses_are_refused(tmp_path, is_exact):
     service = "a: {image: x}"
     rest = "networks: {default: {ipam: {config: [{subnet: 10.1.0.0/24}]}}}"
-    warnings = " ".join(options_of(tmp_path, service, rest, is_exact=is_exact).contents().compose.warnings)
-    assert [key for key in ("ipam", "by name") if key not in warnings] == []
+    unmet = options_of(tmp_path, service, rest, is_exact=is_exact).contents().compose.unmet
+    assert [one.key for one in unmet] == ["networks.default.ipam.config"]
 
 
 @pytest.mark.parametrize("is_exact", [False, True])

@@ -7,6 +7,7 @@ import pytest
 from sextant._project.deploying.applying import Deployer
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
+from sextant._project.trust.approval import Trust
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import (
     CONFIGMAPS,
@@ -40,16 +41,19 @@ def service(port=5432, **spec):
     return obj
 
 
-async def deploy(client, project, obj):
+async def deploy(client, project, obj, **trust):
     applied = []
     workloads.mark_objects([obj], project)
-    await Deployer(client, project, "default").apply([obj], applied)
+    await Deployer(client, project, "default", Trust(**trust)).apply([obj], applied)
     return applied
 
 
-async def test_an_object_of_no_project_is_adopted_but_another_projects_is_refused(client):
+async def test_an_object_of_no_project_is_adopted_only_if_told_and_another_projects_is_refused(client):
     await client.create(SERVICES, service(), "default")
-    assert [(await deploy(client, "shop", service()))[0].is_adopted for _ in range(2)] == [True, False]
+    with pytest.raises(DevError, match="--adopt"):
+        await deploy(client, "shop", service())
+    assert (await deploy(client, "shop", service(), adopts=True))[0].is_adopted
+    assert not (await deploy(client, "shop", service()))[0].is_adopted
     before = await client.get(SERVICES, "db", "default")
     with pytest.raises(DevError, match="service/db in the namespace default belongs to the project shop"):
         await deploy(client, "blog", service(3306, clusterIP="None"))

@@ -15,7 +15,6 @@ services:
   web:
     build: .
     ports: ["8000:80"]
-    volumes: [".:/app"]
     depends_on: {migrate: {condition: service_completed_successfully}}
   migrate: {image: flyway, depends_on: [db]}
   db: {image: postgres, volumes: ["data:/data"]}
@@ -56,8 +55,13 @@ def test_a_compose_project_becomes_portable_manifests(run):
     assert "PersistentVolumeClaim/shop-data" in objects
     assert "backoffLimit" not in objects["Job/migrate"]["spec"]
     assert [word for word in ("sextant", "hostPath", "LoadBalancer", "namespace") if word in result.stdout] == []
-    for note in ("build and push the image ghcr.io/acme/web", "bind mount", "depends_on", "--profile tools"):
+    for note in ("build and push the image ghcr.io/acme/web", "depends_on", "--profile tools"):
         assert note in result.stderr
+
+
+def test_a_bind_mount_is_refused(run):
+    result = run({"compose.yaml": "services: {web: {image: nginx, volumes: ['.:/app']}}"}, "--print")
+    assert (result.exit_code, result.stdout, "bind mounts need the local cluster" in result.stderr) == (1, "", True)
 
 
 def test_generated_services_select_only_the_projects_pods(run):

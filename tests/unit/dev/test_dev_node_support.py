@@ -55,10 +55,11 @@ async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(
     assert "it is not checked" in warning
 
 
-@pytest.mark.parametrize("is_loaded", [True, False])
-async def test_networks_that_cannot_be_separated_are_warned_of(tmp_path, monkeypatch, is_loaded):
-    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: is_loaded)
+async def test_networks_that_cannot_be_separated_are_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: True)
     metadata = {"name": "db-networks", "annotations": {docker_annotations.BEST_EFFORT: "true"}}
     policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
-    warnings = await check_node_support(Mock(), [policy], Layout(tmp_path))
-    assert [text.partition(":")[0] for text in warnings] == ([] if is_loaded else ["networks are not separated"])
+    assert await check_node_support(Mock(), [policy], Layout(tmp_path)) == []
+    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: False)
+    with pytest.raises(DevError, match="br_netfilter is missing"):
+        await check_node_support(Mock(), [policy], Layout(tmp_path))

@@ -195,10 +195,10 @@ async def test_what_the_steps_cannot_run_needs_a_dockerfile(tmp_path, files, rea
     assert "pipelineTaskName: test" not in (tmp_path / ".tekton/triggers.yaml").read_text()
     project(tmp_path, {"a_test.go": "package m\n", "test_a.py": "def test(): pass\n"})
     await initialize(Options(directory=tmp_path), "default", None, [].append)  # a pipeline that exists is kept
-    with pytest.raises(DevError, match=f"cannot run the project's tests.*{reason}"):
-        await tasks_of(tmp_path, require_tests=True)
+    with pytest.raises(DevError, match=f"cannot run the project's tests.*{reason}.*--allow-untested"):
+        await tasks_of(tmp_path)
     said = []
-    await initialize(Options(directory=tmp_path, force=True), "default", None, said.append)
+    await initialize(Options(directory=tmp_path, force=True, require_tests=False), "default", None, said.append)
     assert "deploys untested commits" in str(said)
 
 

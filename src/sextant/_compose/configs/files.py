@@ -18,8 +18,8 @@ from sextant._project.containers.model import FILE_FIELDS, Fields, file_target
 from sextant._project.sources.boundary import OutsideProjectError
 from sextant.foundation.jsonio import JSONObject
 
-_HINTS = ("driver_opts", "labels")
-_PROVIDERS = ("driver", "template_driver")
+HINTS = ("driver_opts", "labels")
+REFUSED = ("driver", "template_driver")
 
 
 def plan_files(draft: Draft) -> None:
@@ -30,9 +30,9 @@ def plan_files(draft: Draft) -> None:
     for target, (kind, file) in by_target.items():
         key = file.get("Name")
         definition = draft.document[kind][key]
-        for name in filter(definition.get, _HINTS):
+        for name in filter(definition.get, HINTS):
             draft.ignore(f"{kind}.{key}.{name}", "", "only Swarm reads it")
-        for name in filter(definition.get, _PROVIDERS):
+        for name in filter(definition.get, REFUSED):
             draft.refuse(f"{kind}.{key}.{name}", "", "only Swarm has it")
         if "external" in definition:
             draft.lack(kind, f"the {kind[:-1]} {key}: only Swarm has external ones, so give it a file")

@@ -103,7 +103,7 @@ class Mounter:
         """Mount what other fields than ``Mounts`` ask for."""
         for target, options in service.take_field("HostConfig.Tmpfs", {}).items():
             _tmpfs_with_options(service, target, options)
-        if not _is_mounted(service, _SHARED_MEMORY) and (size := service.take_field("HostConfig.ShmSize")):
+        if (size := service.take_field("HostConfig.ShmSize")) and not _is_mounted(service, _SHARED_MEMORY):
             _tmpfs(service, _SHARED_MEMORY, size, read_only=False)
         for kind, field in FILE_FIELDS.items():
             for file in service.take_field(field, ()):

@@ -44,6 +44,7 @@ def _take_settings(service: Service, *, is_local: bool) -> JSONObject:
     for part, fields in pod.PROCESS_FIELDS.items():
         settings |= {field: service.take_field(f"{part}.{field}") for field in fields if field not in left_out}
     settings["Env"] = _variables(settings["Env"] or {}, may_unset=service.is_exact)
+    settings["Cmd"] = settings["Cmd"] or None  # for an empty one, Docker too takes the image's
     settings["SecurityOpt"] = [text for text in settings["SecurityOpt"] or () if not _holds_anyway(text)]
     if settings["StopTimeout"] is not None:
         settings["StopTimeout"] = max(0, math.ceil(settings["StopTimeout"]))

@@ -21,7 +21,7 @@ from sextant.api import docker_annotations
 from sextant.foundation.jsonio import JSONObject
 
 _OMISSIONS = {
-    "Cmd": "an empty entrypoint or command, for which a pod would run the image's own",
+    "Cmd": "an empty entrypoint without a command, for which a pod would run the image's own",
     "Domainname": "domainname, as there is no hostname",
     "ExtraHosts": "extra_hosts {value}, which is not a DNS name with an IP address",
     "GroupAdd": "group_add {value}: give numbers",

@@ -45,9 +45,9 @@ def docker_compose(engine: Engine, folder: Path, *words: str) -> Result:
     return engine.cluster.run(command, env=engine.variables | {"DOCKER_BUILDKIT": "0"}, timeout=300)
 
 
-def sextant_compose(engine: Engine, folder: Path, *words: str) -> Result:
+def sextant_compose(engine: Engine, folder: Path, *words: str, **variables: str) -> Result:
     command = ["env", f"--chdir={folder}", str(Path(sys.executable).with_name("sextant")), "compose", "--yes", *words]
-    variables = {"SEXTANT_DATA_DIR": str(engine.cluster.data_dir)}
+    variables["SEXTANT_DATA_DIR"] = str(engine.cluster.data_dir)
     return engine.cluster.run(command, env=variables, timeout=300)
 
 
