@@ -17,8 +17,8 @@ from sextant.mesh.model import settings as mesh_config
 from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
 from sextant.mesh.model._without_effect import MESH_FIELDS, PROXY_FIELDS
 from sextant.metrics.flags import FLAGS
-from sextant.runtime import configfile
 from sextant.runtime._without_effect import KEYS as CONTAINERD_KEYS
+from sextant.runtime._without_effect import REFUSED as CONTAINERD_REFUSED
 from sextant.telemetry._without_effect import KEYS
 from sextant.telemetry.processors.resource_detection.config import NOT_IMPLEMENTED
 
@@ -102,7 +102,7 @@ def settings_page() -> str:
         "kube-scheduler": [_table(_flags(COMPONENT_FLAGS) | SCHEDULER_KEYS)],
         "containerd": [
             _table(CONTAINERD_KEYS | {"plugins.*": "containerd's other plug-ins are absent or have no settings"}),
-            f"Refused, since they affect isolation or the sources of images: {_names(sorted(configfile._REFUSED))}.",
+            f"Only containerd's default is accepted for {_names(sorted(CONTAINERD_REFUSED))}.",
             "[The runtime](runtime.md) names an unknown key in a warning.",
         ],
         "Prometheus": [

@@ -10,10 +10,12 @@ PACKAGE = Path(__file__).resolve().parents[2] / "src" / "sextant"
 TRUST = r"create_default_context|\bSSLContext\((?!ssl\.PROTOCOL_TLS_SERVER)|load_default_certs|set_default_verify_paths"
 DIAL = r"\b(create_connection|open_connection|sock_connect|urlopen|build_opener|HTTPS?Connection)\("
 DIAL_ONE_ADDRESS = {
+    "_docker/networks/step_loopback.py": "a proxy or a mirror on loopback, from a socket of the machine's network",
     "cluster/_allowed_users.py": "its own listener on 127.0.0.1",
     "cluster/bundled/_pod_tunnel.py": "a socket pair",
     "cluster/supervision/readiness.py": "the API server's port on 127.0.0.1",
     "explore/_connection.py": "a socket pair, or the explorer's port on 127.0.0.1",
+    "images/building/_slirp_hook.py": "a proxy or a mirror on loopback; the hook imports nothing of Sextant",
     "node/dns/forward.py": "a name server's IP address",
     "node/net/forwarder.py": "a Service's IP address, from a socket that it prepares",
     "node/net/selftest.py": "a Service's IP address, from a probe's network namespace",

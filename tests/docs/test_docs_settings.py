@@ -108,7 +108,7 @@ def test_containerd(tmp_path, caplog):
     base = RuntimeConfig(tmp_path, tmp_path)
     configured(base, {"other": 1, "plugins": {"io.containerd.grpc.v1.cri": {"cni": {"another": 2}}}})
     assert caplog.messages == ["these settings are without effect: other (unknown key), cri.cni.another (unknown key)"]
-    for key in reference.configfile._REFUSED:
+    for key in reference.CONTAINERD_REFUSED:
         with pytest.raises(ConfigError, match=key):
             configured(base, {"plugins": {"io.containerd.grpc.v1.cri": {key: True}}})
 

@@ -15,14 +15,13 @@ from sextant.foundation import _presence
 from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime._config import version1
-from sextant.runtime._without_effect import REFUSED, explained, is_refused
+from sextant.runtime._without_effect import explained, is_refused
 from sextant.runtime.config import HandlerConfig, RuntimeConfig
 
 T = TypeVar("T")
 
 CRI_SECTIONS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.images")
 _RUNC_TYPES = ("", "io.containerd.runc.v2", "io.containerd.runc.v1")
-_REFUSED = REFUSED
 _PLUGINS_WITH_REFUSED_KEYS = (
     "io.containerd.metadata.v1.bolt",
     "io.containerd.nri.v1.nri",
