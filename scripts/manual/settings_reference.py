@@ -16,11 +16,10 @@ from sextant.mesh import program as istiod
 from sextant.mesh.model import settings as mesh_config
 from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
 from sextant.mesh.model._without_effect import MESH_FIELDS, PROXY_FIELDS
-from sextant.metrics.flags import FLAGS
+from sextant.metrics.flags import FLAGS, REFUSED_FEATURES
 from sextant.runtime._without_effect import KEYS as CONTAINERD_KEYS
 from sextant.runtime._without_effect import REFUSED as CONTAINERD_REFUSED
 from sextant.telemetry._without_effect import KEYS
-from sextant.telemetry.processors.resource_detection.config import NOT_IMPLEMENTED
 
 # ruff: noqa: SLF001 - the tables are private to keep them out of the public interface
 
@@ -28,14 +27,15 @@ HEAD = """# Settings without effect
 
 <!-- Made by scripts/manual/generate_docs.py from the servers' own tables; `make docs` regenerates it. -->
 
-A server that stands in for an original applies each flag and configuration key, refuses it, or has it on this page.
+A server that stands in for an original applies or refuses each setting that protects something or changes a result.
+It ignores only the hints on this page.
 
 ```console
 $ sextant run etcd --tls-min-version TLS1.3
 error: --tls-min-version=TLS1.3 cannot be done: TLS 1.2 and 1.3 are spoken
 ```
 """
-COMPONENT_FLAGS = component_flags._WITHOUT_EFFECT | {"feature-gates": "the features are fixed"}
+COMPONENT_FLAGS = component_flags._WITHOUT_EFFECT
 SCHEDULER_KEYS = by_name(
     {
         "all nodes are scored in one pass": "parallelism percentageOfNodesToScore",
@@ -49,15 +49,10 @@ PROMETHEUS_KEYS = by_name(
         "a setting of Go's runtime": "gogc",
         "--log.level decides": "runtime.log_level",
         "the server sends no traces": "tracing",
-        "there is no secret manager": "*_ref",
         "targets and receivers are asked over HTTP/1.1": "enable_http2",
         "OpenSSL chooses the cipher": "prefer_server_cipher_suites",
         "blocks have a form and a schedule of their own": "stale_series_compaction_threshold chunk_encoding",
-        "not implemented for remote write": "round_robin_dns failed_request_logging convert_nhcb_to_classic",
-        "alerts are not signed; use a proxy": "alertmanagers.sigv4",
-        "the API client's TLS versions are fixed": """
-            kubernetes_sd_configs.tls_config.min_version kubernetes_sd_configs.tls_config.max_version
-        """,
+        "not implemented for remote write": "round_robin_dns failed_request_logging",
     }
 )
 COLLECTOR_KEYS = by_name(
@@ -67,16 +62,7 @@ COLLECTOR_KEYS = by_name(
             traces metrics::views logs::initial_fields logs::error_output_paths
         """,
         "these exporters write at once": "debug::sending_queue file::sending_queue",
-        "there are no middleware extensions": "health_check::middlewares zpages::middlewares explorer::middlewares",
-        "detectors use a plain HTTP client": """
-            resource_detection::auth resource_detection::cookies resource_detection::headers
-            resource_detection::proxy_url resource_detection::tls
-        """,
         "the metadata server names the node": "resource_detection::eks::node_from_env_var",
-        "not implemented for the target allocator": """
-            target_allocator::auth target_allocator::cookies target_allocator::proxy_url
-        """,
-        "`max_log_size` limits a message": "syslog::max_octets",
     }
 )
 SHARED_PARTS = {
@@ -107,10 +93,10 @@ def settings_page() -> str:
         ],
         "Prometheus": [
             _table(_flags(prometheus) | PROMETHEUS_KEYS),
-            "A warning names each [feature](metrics.md) and [discovery mechanism](scrape.md) that is not implemented.",
+            f"These features are refused, and a warning names other unknown ones: {_names(sorted(REFUSED_FEATURES))}.",
         ],
         "otelcol": [
-            _table(COLLECTOR_KEYS | dict.fromkeys(NOT_IMPLEMENTED, "these detectors are not implemented")),
+            _table(COLLECTOR_KEYS),
             _components(),
         ],
         "istiod": [

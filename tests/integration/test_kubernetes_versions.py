@@ -54,7 +54,7 @@ from sextant.testing.kube_apiserver import Commands, started
 
 async def main():
     commands = Commands([os.environ["TEST_ASSET_KUBE_APISERVER"]], [os.environ["TEST_ASSET_ETCD"]])
-    flags = "--runtime-config=resource.k8s.io/v1beta2=true,autoscaling/v2=false", "--feature-gates=NoSuchGate=true"
+    flags = "--runtime-config=resource.k8s.io/v1beta2=true,autoscaling/v2=false",
     async with started(commands, pathlib.Path.cwd(), *flags) as server:
         while (await server.client.transport.request("GET", "/healthz")).status != 200:
             await asyncio.sleep(0.2)
@@ -73,7 +73,6 @@ def test_an_envtest_suite_gets_its_version_and_is_told_of_unmet_flags(tmp_path):
     )
     assert (done.returncode, done.stdout) == (0, "33 404\n"), done.stderr
     assert "warning: kube-apiserver: --runtime-config resource.k8s.io/v1beta2=true has no effect" in done.stderr
-    assert "warning: kube-apiserver: --feature-gates NoSuchGate=true has no effect" in done.stderr
 
 
 async def test_the_copy_of_a_cluster_validates_as_its_source_does():
@@ -89,9 +88,9 @@ async def test_the_copy_of_a_cluster_validates_as_its_source_does():
 @pytest.mark.timeout(300)
 async def test_clients_are_told_of_unmet_flags_where_the_log_is_discarded(tmp_path):
     silenced = ["sh", "-c", 'exec "$@" 2>/dev/null', "sh", *SEXTANT.kube_apiserver]
-    async with started(Commands(silenced, SEXTANT.etcd), tmp_path, "--feature-gates=NoSuchGate=true") as server:
+    async with started(Commands(silenced, SEXTANT.etcd), tmp_path, "--runtime-config=api/all=true") as server:
         discovery = await server.client.transport.request("GET", "/apis")
-        assert "--feature-gates NoSuchGate=true has no effect" in discovery.headers.get("warning")
+        assert "--runtime-config api/all=true" in discovery.headers.get("warning")
         assert not (await server.client.transport.request("GET", "/api/v1/pods")).headers.get("warning")
 
 

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 import click
 
 from sextant import __version__
+from sextant.cli._cipher_suites import tls12_ciphers
 from sextant.cli.durations import parse_duration
-from sextant.foundation import exit_codes, yamlio
+from sextant.foundation import _presence, exit_codes, yamlio
 from sextant.foundation._reasons import by_name
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
@@ -39,7 +40,7 @@ name data-dir listen-client-urls advertise-client-urls listen-metrics-urls cert-
 client-cert-auth auto-tls cors initial-advertise-peer-urls quota-backend-bytes auto-compaction-mode
 auto-compaction-retention max-txn-ops max-request-bytes
 watch-progress-notify-interval auth-token auth-token-ttl unsafe-no-fsync log-level log-format initial-cluster
-config-file listen-client-http-urls
+config-file listen-client-http-urls cipher-suites enable-grpc-gateway initial-cluster-state
 """)
 
 _MEANINGLESS = by_name(
@@ -49,7 +50,7 @@ _MEANINGLESS = by_name(
             discovery-cert discovery-dial-timeout discovery-fallback discovery-insecure-skip-tls-verify
             discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout discovery-key
             discovery-password discovery-proxy discovery-request-timeout discovery-srv-name discovery-user
-            downgrade-check-time election-timeout force-new-cluster heartbeat-interval initial-cluster-state
+            downgrade-check-time election-timeout force-new-cluster heartbeat-interval
             initial-cluster-token initial-corrupt-check initial-election-tick-advance listen-peer-urls max-learners
             next-cluster-version-compatible peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname
             peer-cert-file peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file
@@ -61,15 +62,12 @@ _MEANINGLESS = by_name(
             bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval max-snapshots
             max-wals memory-mlock snapshot-count stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer
         """,
-        "passwords are hashed at a fixed cost": "bcrypt-cost",
-        "leases get their whole time again at a start": "enable-lease-checkpoint enable-lease-checkpoint-persist",
         "there is one log, on standard error, set by --log-level and --log-format": """
             debug enable-log-rotation log-output log-outputs log-package-levels log-rotation-config-json logger
             warning-apply-duration warning-unary-request-duration
         """,
-        "the set of endpoints, metrics and features is fixed": """
-            enable-grpc-gateway enable-pprof feature-gates metrics
-        """,
+        "there is no Go profiler, and the set of metrics is fixed": "enable-pprof metrics",
+        "the gates that are not refused only tune bbolt or Raft": "feature-gates",
         "connections have fixed settings": """
             grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout max-concurrent-streams
             socket-reuse-address socket-reuse-port
@@ -86,13 +84,11 @@ _MEANINGLESS = by_name(
     }
 )
 
-# Units that were written for an etcd say these. Each has a substitute that protects as much, so it is told and not
-# refused.
-_REPLACED = {
-    "cipher-suites": "the ciphers are those of OpenSSL's default level",
-    "wal-dir": "there is one log, in --data-dir; an etcd's WAL is only read, to import its data",
-}
+# Units that were written for an etcd say this. Its substitute is as durable, so it is told and not refused.
+_REPLACED = {"wal-dir": "there is one log, in --data-dir; an etcd's WAL is only read, to import its data"}
+_NO_CHECKPOINTS = "leases get their whole time again at a start"
 _REFUSED = {
+    "bcrypt-cost": "passwords are hashed at the cost 10",
     "client-cert-allowed-cn": "every certificate of --trusted-ca-file is admitted",
     "client-cert-allowed-hostname": "every certificate of --trusted-ca-file is admitted",
     "client-cert-file": "there is no client in this process",
@@ -103,12 +99,20 @@ _REFUSED = {
     "discovery-srv": "there is one member",
     "discovery-token": "there is one member",
     "enable-distributed-tracing": "there are no traces yet",
+    "enable-lease-checkpoint": _NO_CHECKPOINTS,
+    "enable-lease-checkpoint-persist": _NO_CHECKPOINTS,
     "host-whitelist": "on loopback only local names and SEXTANT_ALLOWED_HOSTS are answered, elsewhere every name",
     "proxy": "this is a store, not a proxy of one",
     "tls-max-version": "TLS 1.2 and 1.3 are spoken",
     "tls-min-version": "TLS 1.2 and 1.3 are spoken",
 }
-_HARMLESS = {"host-whitelist": "*", "proxy": "off", "tls-min-version": "TLS1.2", "tls-max-version": "TLS1.3"}
+_HARMLESS = {
+    "bcrypt-cost": "10",
+    "host-whitelist": "*",
+    "proxy": "off",
+    "tls-min-version": "TLS1.2",
+    "tls-max-version": "TLS1.3",
+}
 
 # these take a value only behind an equals sign
 _SWITCHES = _words("""
@@ -138,7 +142,8 @@ def read(arguments: Sequence[str], environment: Mapping[str, str]) -> Values:
         if value := environment.get(_variable(name)):
             flags.setdefault(name, value)
         elif value := environment.get(_variable(_EXPERIMENTAL + name)):
-            is_taken = name == _PROGRESS or name in _MEANINGLESS  # the others keep their prefix, and get a warning
+            # the others keep their prefix, and get a warning
+            is_taken = name == _PROGRESS or name in _MEANINGLESS or name.startswith("enable-lease-checkpoint")
             flags.setdefault(name if is_taken else _EXPERIMENTAL + name, value)
     if path := flags.get("config-file"):
         flags = _file(Path(path))
@@ -190,6 +195,12 @@ def _refuse_what_would_be_missed(flags: Values) -> None:
         value = flags.get(name, "")
         if value and value != "false" and value != _HARMLESS.get(name):
             raise ConfigError(f"--{name}={value} cannot be done: {reason}")
+    if not _parsed(flags, "enable-grpc-gateway", _switch, default=True):
+        raise ConfigError("--enable-grpc-gateway=false cannot be done: the JSON API is always served")
+    for gate in _listed(flags, "feature-gates"):
+        name, _, value = gate.partition("=")
+        if name.startswith("LeaseCheckpoint") and value.lower() not in ("false", "f", "0"):
+            raise ConfigError(f"--feature-gates {gate} cannot be done: {_NO_CHECKPOINTS}")
     members = {part.partition("=")[0] for part in flags.get("initial-cluster", "").split(",") if part}
     if len(members) > 1:
         raise ConfigError(f"--initial-cluster names {len(members)} members; this store is a single one")
@@ -212,19 +223,23 @@ def server_config(flags: Values) -> StoreServerConfig:
     cert_file, key_file = flags.get("cert-file", ""), flags.get("key-file", "")
     if _parsed(flags, "auto-tls", _switch, default=False) and not cert_file:
         cert_file, key_file = (str(path) for path in _own_certificate(directory))
+    suites = _listed(flags, "cipher-suites")
+    ciphers = _parsed(flags, "cipher-suites", lambda _: tls12_ciphers(suites), default="")
     limits = RequestLimits()
-    listen = _urls(flags, "listen-client-urls") or ("http://localhost:2379",)
+    listen = _listed(flags, "listen-client-urls") or ("http://localhost:2379",)
     return StoreServerConfig(
         directory=directory,
         name=name,
-        listen=listen + _urls(flags, "listen-client-http-urls"),
-        advertised=_urls(flags, "advertise-client-urls"),
-        monitoring=_urls(flags, "listen-metrics-urls"),
-        peers=_urls(flags, "initial-advertise-peer-urls"),
+        listen=listen + _listed(flags, "listen-client-http-urls"),
+        advertised=_listed(flags, "advertise-client-urls"),
+        monitoring=_listed(flags, "listen-metrics-urls"),
+        peers=_listed(flags, "initial-advertise-peer-urls"),
         origins=tuple(part for part in flags["cors"].split(",") if part) if "cors" in flags else None,
         cert_file=cert_file,
         key_file=key_file,
         client_ca_file=flags.get("trusted-ca-file", ""),
+        ciphers=ciphers,
+        only_tls13=bool(suites and not ciphers),
         quota_bytes=_parsed(flags, "quota-backend-bytes", _whole, default=0) or StoreServerConfig().quota_bytes,
         durability=Durability.RELAXED if _parsed(flags, "unsafe-no-fsync", _switch, default=False) else Durability.FULL,
         compact_after_seconds=seconds,
@@ -250,6 +265,9 @@ def stage(flags: Values, config: StoreServerConfig) -> Mapping[str, StoreServerC
 
     Return the store server's configuration, keyed by its system name.
     """
+    has_data = _presence.is_dir(config.directory) and any(config.directory.iterdir())
+    if flags.get("initial-cluster-state") == "existing" and not has_data:
+        raise ConfigError(f"--initial-cluster-state=existing: {config.directory} has no data, and no member to copy")
     config.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     certificate, key = _own_certificate(config.directory)
     if config.cert_file == str(certificate):
@@ -294,8 +312,8 @@ def _progress_seconds(flags: Values) -> float:
     return max(seconds, 0.1) if seconds > 0 else StoreServerConfig().progress_seconds
 
 
-def _urls(flags: Values, name: str) -> tuple[str, ...]:
-    return tuple(url.strip() for url in flags.get(name, "").split(",") if url.strip())
+def _listed(flags: Values, name: str) -> tuple[str, ...]:
+    return tuple(item.strip() for item in flags.get(name, "").split(",") if item.strip())
 
 
 # values: each of these raises ValueError with what is allowed

@@ -13,6 +13,7 @@ from sextant.foundation.config import ConfigError
 
 VERSION = f"Kubernetes v{NEWEST}.0+sextant"
 DEBUG_FROM = 4
+_TRUE, _FALSE = ("1", "t", "true"), ("0", "f", "false")
 _ELECTION = ("lease-duration", "renew-deadline", "retry-period", "resource-lock", "resource-name", "resource-namespace")
 _WITHOUT_EFFECT = by_name(
     {
@@ -30,9 +31,27 @@ class _Parser(argparse.ArgumentParser):
 
 def switch(text: str) -> bool:
     """Parse a boolean flag's value."""
-    if text.lower() not in ("1", "t", "true", "0", "f", "false"):
+    if text.lower() not in _TRUE + _FALSE:
         raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
-    return text.lower() in ("1", "t", "true")
+    return text.lower() in _TRUE
+
+
+def require_default_gates(flags: argparse.Namespace) -> None:
+    """Raise ``ConfigError`` for an entry of ``--feature-gates`` that asks for what this component does not do."""
+    entries = [entry.strip() for text in flags.feature_gates or () for entry in text.split(",") if entry.strip()]
+    if not entries:
+        return
+    from sextant.api._versions.gates import ON_IN_SEXTANT  # noqa: PLC0415 - its tables take long to load
+    from sextant.api._versions.history import gate_state  # noqa: PLC0415
+
+    for entry in entries:
+        name, _, value = entry.removeprefix("kube:").partition("=")
+        state = gate_state(name, NEWEST)
+        is_on = state.default or name in ON_IN_SEXTANT
+        if not state.stage:
+            raise ConfigError(f"--feature-gates {entry}: Kubernetes {NEWEST} has no such gate")
+        if value.lower() not in (_TRUE if is_on else _FALSE):
+            raise ConfigError(f"--feature-gates {entry} cannot be done: this gate is always {'on' if is_on else 'off'}")
 
 
 def component_parser(name: str, *, secure_port: int) -> argparse.ArgumentParser:
@@ -55,7 +74,7 @@ def component_parser(name: str, *, secure_port: int) -> argparse.ArgumentParser:
         metavar="FILE",
         help="the cluster that authenticates and authorizes callers; default: that of --kubeconfig",
     )
-    flag("--feature-gates", action="append", metavar="GATES", help="ignored, with a warning")
+    flag("--feature-gates", action="append", metavar="GATES", help="only the defaults are accepted")
     flag("--logging-format", choices=("text", "json"), default="text")
     flag("-v", "--v", type=int, default=0, metavar="LEVEL", help=f"from {DEBUG_FROM}: debug messages")
     for ignored, reason in _WITHOUT_EFFECT.items():

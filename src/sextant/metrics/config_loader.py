@@ -10,7 +10,7 @@ import orjson
 
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, parse, read
-from sextant.metrics.config.limitations import signing_problem
+from sextant.metrics.config.limitations import config_refusals
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql import ParserOptions
 from sextant.metrics.promql.syntax.functions import Function
@@ -67,14 +67,13 @@ def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[F
     main_stamp = stamps(flags, None)
     config = read(Path(flags.text("config.file")), registry, os.environ, is_agent=flags.is_on("agent"))
     stamp = {**stamps(flags, config), **main_stamp}
-    for index, writer in enumerate(config.remote_write):
-        if problem := signing_problem(writer):
-            raise SettingsError(f"remote_write[{index}]: {problem}")
     if addresses := flags.texts("alertmanager.address"):
         section = {"alerting": {"alertmanagers": [{"static_configs": [{"targets": addresses}]}]}}
         config.alerting.alertmanagers += parse(orjson.dumps(section), registry).alerting.alertmanagers
     fallbacks, own = frozenset(flags.texts("scrape.fallback-job")), {job.job_name for job in config.scrape_configs}
     jobs = all_scrape_configs(config, registry, replaced=fallbacks & own)
+    if refusals := config_refusals(config, jobs):
+        raise SettingsError("; ".join(refusals))
     if flags.has_feature("extra-scrape-metrics"):
         for job in jobs:
             job.extra_scrape_metrics = True

@@ -165,6 +165,13 @@ FEATURES: Final = frozenset(
     }
 )
 """The ``--enable-feature`` values accepted without a warning. Those on the last line are always enabled."""
+REFUSED_FEATURES: Final = frozenset(
+    {
+        *("auto-reload-config", "otlp-deltatocumulative", "otlp-native-delta-ingestion", "promql-per-step-stats"),
+        *("st-storage", "st-synthesis", "use-start-timestamps"),
+    }
+)
+"""The features that are not implemented, and would change what is stored or answered."""
 BY_NAME: Final[Mapping[str, Flag]] = {flag.name: flag for flag in FLAGS}
 _CHOICES: Final = {"log.level": ("debug", "info", "warn", "error"), "log.format": ("logfmt", "json")}
 

@@ -18,7 +18,7 @@ from sextant.metrics.config.limitations import config_warnings
 from sextant.metrics.config_loader import LoadedConfig, dialect, load, query_budget, stamps, storage_options
 from sextant.metrics.created_timestamps import ZeroingStorage
 from sextant.metrics.fallback_jobs import CHECK_SECONDS, FallbackJobs
-from sextant.metrics.flags import FEATURES, Flags
+from sextant.metrics.flags import FEATURES, REFUSED_FEATURES, Flags
 from sextant.metrics.functions.runner import FunctionRunner
 from sextant.metrics.kubestate.exporter import StateExporter
 from sextant.metrics.monitors.controller import MonitorController
@@ -38,6 +38,7 @@ from sextant.metrics.web.access import Access
 from sextant.metrics.web.builder import WebDependencies, build_site
 from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.status import Runtime
+from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.config.scalars import Duration
 from sextant.prometheus.scrape.loop import Options as ScrapeOptions
 from sextant.prometheus.scrape.manager import ScrapeManager
@@ -152,6 +153,8 @@ class MetricsServer:
             if listener.host in _EVERYWHERE:
                 host.logger.warning("port %d is open to every machine that can reach this one", listener.port)
         for feature in sorted(set(self.flags.texts("enable-feature")) - FEATURES):
+            if feature in REFUSED_FEATURES:
+                raise SettingsError(f"--enable-feature={feature} is not supported, and would change results: remove it")
             host.logger.warning("--enable-feature=%s is not supported and has no effect", feature)
         loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry, self._functions)
         self.storage.configure(storage_options(self.flags, loaded.config))

@@ -69,6 +69,9 @@ class StoreServerConfig(msgspec.Struct, frozen=True):
     token_seconds: float = TOKEN_SECONDS
     limits: RequestLimits = RequestLimits()
     etcd_wal: Path | None = None
+    ciphers: str = ""
+    """The cipher suites of TLS 1.2, as an OpenSSL cipher list."""
+    only_tls13: bool = False
 
 
 def cluster_at(url: str) -> StoreConfig:
@@ -134,7 +137,14 @@ def _listener(url: str, config: StoreServerConfig) -> TCPListener | UnixListener
         raise ConfigError(f"cannot listen at {url!r} without a certificate and its key")
     authority = config.client_ca_file or None
     # as etcd does: whoever names an authority for clients wants no others
-    tls = ServerTLS(config.cert_file, config.key_file, authority, requires_client_cert=authority is not None)
+    tls = ServerTLS(
+        config.cert_file,
+        config.key_file,
+        authority,
+        requires_client_cert=authority is not None,
+        ciphers=config.ciphers,
+        only_tls13=config.only_tls13,
+    )
     return TCPListener(parts.hostname, parts.port, tls)
 
 

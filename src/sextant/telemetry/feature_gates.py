@@ -35,6 +35,9 @@ GATES: Final = (
     Gate(QUEUE_BATCHES, "Alpha", "Enables batching in the sending queue of exporters by default.", "v0.158.0"),
     Gate(NO_PIPELINES, "Alpha", "Allow starting the Collector without starting any pipelines.", "v0.122.0"),
     Gate(PROFILES, "Alpha", "Controls whether profiles support can be enabled.", "v0.112.0"),
+    Gate("exporter.prometheusremotewritexporter.enableSendingRW2", "Stable", "Remote write 2.0 is sent.", "v0.125.0"),
+    Gate("filelog.allowFileDeletion", "Stable", "Files may be deleted after they are read.", "v0.70.0"),
+    Gate("filelog.allowHeaderMetadataParsing", "Stable", "Headers of files may be parsed.", "v0.73.0"),
     Gate("ottl.functions.enableLambda", "Stable", "Functions of OTTL take lambdas.", "v0.155.0"),
     Gate("pkg.ottl.enableDynamicMapKeys", "Stable", "Keys of map literals may be computed.", "v0.164.0"),
     Gate("pkg.ottl.functions.enableDynamicSliceArguments", "Stable", "Lists as arguments may be computed.", "v0.163.0"),
@@ -43,35 +46,6 @@ GATES: Final = (
     Gate("processor.k8sattributes.EmitV1K8sConventions", "Stable", "Attributes have their stable names.", "v0.145.0"),
     Gate("processor.k8sattributes.DontEmitV0K8sConventions", "Stable", "Labels lose their older names.", "v0.145.0"),
 )
-_UPSTREAM_AREAS: Final = frozenset(
-    [
-        "cmd",
-        "configoptional",
-        "confmap",
-        "connector",
-        "datadog",
-        "exporter",
-        "extension",
-        "filelog",
-        "filter",
-        "hostmetrics",
-        "k8sattr",
-        "logs",
-        "otelcol",
-        "ottl",
-        "parser",
-        "pdata",
-        "pkg",
-        "processor",
-        "receiver",
-        "receiverhelper",
-        "service",
-        "stanza",
-        "telemetry",
-        "transform",
-    ]
-)
-"""The first parts of the identifiers of the Collector's own gates, which come and go with each of its releases."""
 
 
 @dataclass(slots=True)
@@ -79,8 +53,6 @@ class Gates:
     """The enabled or disabled state of every feature gate."""
 
     on: dict[str, bool] = field(default_factory=lambda: {gate.id: gate.default for gate in GATES})
-    without_effect: list[str] = field(default_factory=list)
-    """The Collector's gates that were given but switch nothing here, for a warning."""
 
     def parse(self, text: str) -> None:
         """Apply a ``--feature-gates`` list: ``id`` or ``+id`` enables a gate, and ``-id`` disables it.
@@ -93,9 +65,6 @@ class Gates:
             if not entry:
                 raise GateError(f"empty feature gate identifier at index {number}")
             id_ = entry.removeprefix("-").removeprefix("+")
-            if id_ not in self.on and "." in id_ and id_.partition(".")[0] in _UPSTREAM_AREAS:
-                self.without_effect.append(id_)
-                continue
             if id_ not in self.on:
                 raise GateError(f'no such feature gate "{id_}". valid gates: [{" ".join(sorted(self.on))}]')
             if entry.startswith("-") and any(gate.id == id_ and gate.stage == "Stable" for gate in GATES):

@@ -163,8 +163,6 @@ class Otelcol:
             for text in line.flags.get("feature-gates", []):
                 gates.parse(text)
             if line.command:
-                for gate in gates.without_effect:  # a running collector logs them itself
-                    sys.stderr.write(f'warning: the feature gate "{gate}" has no effect in Sextant\n')
                 commands: dict[str, Callable[[ParsedArguments, Gates], None]] = {
                     "components": self._components,
                     "featuregate": _featuregate,

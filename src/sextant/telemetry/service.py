@@ -62,8 +62,6 @@ class TelemetryService:
 
     async def start(self, host: Host) -> None:
         self._host = host
-        for gate in self._gates.without_effect:
-            host.logger.warning('the feature gate "%s" has no effect in Sextant', gate)
         measure_process(self.instruments, Uptime(host.clock.monotonic))
         config = await load_config(self._config.uris, self._catalog, self._gates.on)
         _warn_of_unused_level(config.service.telemetry.logs, host.logger)

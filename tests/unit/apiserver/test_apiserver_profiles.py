@@ -18,6 +18,8 @@ from sextant.cli.kubeapiserver._profile import read_profile
 from sextant.cli.kubeapiserver.flags import Flags
 from sextant.client.endpoint import client_for
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, DEPLOYMENTS, JOBS, NAMESPACES, PODS, ResourceType
+from sextant.controllers.program.flags import kube_controller_manager
+from sextant.scheduler.program.flags import kube_scheduler
 from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
 from tests.support.apiservers import eventually
@@ -76,7 +78,7 @@ async def test_an_object_keeps_what_it_got_while_a_gate_was_on(tmp_path):
     spec = workload(
         pod({"env": [{"name": "a:b"}]}, hostUsers=False, volumes=[{"name": "v", "image": {"reference": "a"}}])
     )
-    gates = "--feature-gates=kube:UserNamespacesSupport=true,AllAlpha=true"
+    gates = "--feature-gates=kube:UserNamespacesSupport=true,ImageVolume=true,RelaxedEnvironmentVariableValidation=true"
     async with serving(tmp_path, "--emulated-version=1.31", gates) as client:
         await client.create(DEPLOYMENTS, {"metadata": {"name": "a"}, "spec": spec}, "default")
     async with serving(tmp_path, "--emulated-version=1.31") as client:
@@ -113,14 +115,31 @@ async def test_a_gate_can_be_turned_off_in_the_newest_version(tmp_path):
         ("--feature-gates=NoSuchGate=true", "unrecognized feature gate"),
         ("--feature-gates=JobManagedBy=false", "has locked this gate"),
         ("--feature-gates=ContainerStopSignals=true", "cannot switch this gate"),
-        ("--feature-gates=StrictIPCIDRValidation=false", "obeyed in part"),
+        ("--feature-gates=StrictIPCIDRValidation=false", "only in part"),
         ("--feature-gates=WatchList", "want NAME=true"),
+        ("--runtime-config=batch/v1=flase", "want NAME=true"),
+    ],
+)
+def test_a_gate_that_cannot_be_obeyed_is_refused(flag, notice):
+    with pytest.raises(click.ClickException, match=notice):
+        read_profile(Flags([flag]))
+
+
+@pytest.mark.parametrize("program", [kube_controller_manager, kube_scheduler])
+def test_the_other_components_take_only_the_default_of_a_gate(program, capsys):
+    assert program(["--feature-gates=JobManagedBy=true,ImageVolume=false"], pytest.fail) == 1
+    assert "ImageVolume=false cannot be done: this gate is always on" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("flag", "notice"),
+    [
         ("--runtime-config=resource.k8s.io/v1beta2=true", "does not have this API"),
         ("--runtime-config=api/all=true", "adds nothing"),
         ("--runtime-config=batch/v1/job=false", "no such API"),
     ],
 )
-def test_what_cannot_be_obeyed_is_accepted_with_a_notice(flag, notice):
+def test_an_api_that_cannot_be_added_gets_a_notice(flag, notice):
     (text,) = read_profile(Flags([flag]))[1]
     assert notice in text
 

@@ -1,5 +1,7 @@
 """etcd's flags, variables and files as the configuration of our store."""
 
+import asyncio
+import ssl
 from pathlib import Path
 
 import click
@@ -9,7 +11,10 @@ from cryptography.hazmat.primitives import serialization
 
 from sextant.cli import etcd_flags
 from sextant.foundation.config import ConfigError
+from sextant.foundation.lifecycle import running
 from sextant.store.disk.wal import Durability
+from sextant.store.factory import create_server
+from sextant.testing.ports import free_port
 
 
 def config(*flags, **environment):
@@ -100,14 +105,13 @@ def test_what_cannot_be_done_is_refused(flags, message):
 
 def test_units_written_for_an_etcd_start(caplog, tmp_path):
     url = ("--initial-advertise-peer-urls=http://10.0.0.1:2380", "--cors=https://a.example,https://b.example")
-    units = [f"--data-dir={tmp_path}", "--wal-dir=/var/wal", "--cipher-suites=TLS_RSA", "--auto-tls", *url]
+    units = [f"--data-dir={tmp_path}", "--wal-dir=/var/wal", "--auto-tls", *url]
     flags = etcd_flags.read([*units, "--listen-client-urls=https://localhost:2379"], {})
     found = etcd_flags.server_config(flags)
     assert found.peers == ("http://10.0.0.1:2380",)
     assert found.origins == ("https://a.example", "https://b.example")
     etcd_flags.stage(flags, found)
     assert "--wal-dir=/var/wal is not done: there is one log, in --data-dir" in caplog.text
-    assert "--cipher-suites=TLS_RSA is not done" in caplog.text
     made = x509.load_pem_x509_certificate(Path(found.cert_file).read_bytes())
     names = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["localhost"]
@@ -161,3 +165,45 @@ def test_an_experimental_variable_without_effect_gets_a_warning(tmp_path, caplog
     staged = etcd_flags.stage(flags, etcd_flags.server_config(flags))
     assert staged["store-server"] == config(f"--data-dir={tmp_path}")
     assert f"{name} has no effect" in caplog.messages
+
+
+async def test_only_the_listed_cipher_suites_are_negotiated(tmp_path):
+    port = free_port()
+    arguments = [f"--data-dir={tmp_path}", "--auto-tls", f"--listen-client-urls=https://127.0.0.1:{port}"]
+    suites = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"
+    flags = etcd_flags.read([*arguments, f"--cipher-suites={suites}"], {})
+    found = etcd_flags.stage(flags, etcd_flags.server_config(flags))["store-server"]
+
+    async def negotiate(ciphers):
+        context = ssl.create_default_context()
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(ciphers)
+        _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
+        writer.transport.abort()
+        return writer.get_extra_info("cipher")[0]
+
+    async with running({"store": create_server(found, {})}):
+        assert "AES256-GCM" in await negotiate("ECDHE+AESGCM")
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            await negotiate("ECDHE+AES128")
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--bcrypt-cost=14",
+        "--cipher-suites=TLS_RSA",
+        "--enable-grpc-gateway=false",
+        "--experimental-enable-lease-checkpoint",
+        "--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true",
+        "--initial-cluster-state=existing",
+    ],
+)
+def test_a_flag_that_protects_or_changes_a_result_is_not_ignored(tmp_path, flag):
+    def start():
+        flags = etcd_flags.read([f"--data-dir={tmp_path}", flag], {})
+        etcd_flags.stage(flags, etcd_flags.server_config(flags))
+
+    with pytest.raises(ConfigError, match=flag.partition("=")[0].removeprefix("--").removeprefix("experimental-")):
+        start()

@@ -196,9 +196,7 @@ def test_what_is_not_carried_out_is_read_and_says_what_to_use() -> None:
     text = "scrape_configs: [{job_name: a, nomad_sd_configs: [{server: 'x:1'}], static_configs: [{targets: ['a:1']}]}]"
     (job,) = load(text, ScrapeOnlyConfig, sections(registry)).scrape_configs
     assert static_groups(job.discovery)[0].targets == ["a:1"]
-    with pytest.raises(
-        UnsupportedDiscoveryError, match=r"nomad_sd_configs is read but not carried out.*http_sd_configs"
-    ):
+    with pytest.raises(UnsupportedDiscoveryError, match=r"nomad_sd_configs is not supported.*http_sd_configs"):
         list(discoverers(job.discovery, registry))
 
 

@@ -20,7 +20,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import parse
-from sextant.metrics.config.limitations import config_warnings
+from sextant.metrics.config.limitations import config_refusals, config_warnings
 from sextant.metrics.remote.write_client import WriteClient
 from sextant.prometheus.discovery.catalog import BUILTIN
 from sextant.prometheus.discovery.manager import DiscoveryManager
@@ -381,15 +381,15 @@ async def test_the_error_for_a_token_with_a_line_break_does_not_show_it():
 
 
 @pytest.mark.parametrize("name", ["min_version", "max_version"])
-def test_tls_versions_of_kubernetes_discovery_are_warned_of(name):
+def test_tls_versions_of_kubernetes_discovery_are_refused(name):
     section = {"role": "pod", "api_server": "https://cluster.invalid", "tls_config": {name: "TLS13"}}
     config = parse(json.dumps({"scrape_configs": [{"job_name": "a", "kubernetes_sd_configs": [section]}]}))
-    assert config_warnings(config, config.scrape_configs) == [
-        f'scrape job "a": kubernetes_sd_configs: tls_config.{name} has no effect'
+    assert config_refusals(config, config.scrape_configs) == [
+        f'scrape job "a": kubernetes_sd_configs: tls_config.{name} is not supported'
     ]
 
 
-def test_warnings_name_missing_extras_and_settings_without_effect(monkeypatch):
+def test_what_cannot_work_is_refused_and_only_hints_get_a_warning(monkeypatch):
     job = {
         "job_name": "a",
         "ec2_sd_configs": [KEYS],
@@ -409,16 +409,18 @@ def test_warnings_name_missing_extras_and_settings_without_effect(monkeypatch):
     config = parse(json.dumps(document))
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, "botocore", None)
-        found = config_warnings(config, config.scrape_configs)
+        found = config_refusals(config, config.scrape_configs)
+    assert config_warnings(config, config.scrape_configs) == [
+        'scrape job "a": OpenMetricsText2.0.0 in scrape_protocols has no effect: targets are not asked for it',
+        "remote_write http://receiver.invalid: round_robin_dns has no effect",
+        "runtime: log_level has no effect",
+    ]
     expected = [
-        'scrape job "a": password_ref has no effect',
+        'scrape job "a": password_ref is not supported',
         'scrape job "a": ec2_sd_configs needs the aws extra',
         'scrape job "a": docker_sd_configs does not support tls_config.server_name',
         'scrape job "a": docker_sd_configs needs a host',
-        'scrape job "a": OpenMetricsText2.0.0 in scrape_protocols has no effect',
-        "alertmanagers[0]: gce_sd_configs is read but not carried out",
-        "remote_write http://receiver.invalid: sigv4 needs the aws extra",
-        "remote_write http://receiver.invalid: round_robin_dns has no effect",
-        "runtime: log_level has no effect",
+        "alertmanagers[0]: gce_sd_configs is not supported",
+        "remote_write[0]: sigv4 needs the aws extra",
     ]
     assert [text[: len(start)] for text, start in zip(found, expected, strict=True)] == expected

@@ -238,14 +238,14 @@ def unmet_gates(profile: ApiProfile) -> Iterator[str]:
             if value or name == "AllBeta":
                 yield f"{entry} reaches only the gates that Sextant can switch"
         elif not state.stage:
-            yield f"{entry} has no effect: unrecognized feature gate in Kubernetes {profile.version}"
+            yield f"{entry} cannot be obeyed: unrecognized feature gate in Kubernetes {profile.version}"
         elif state.is_locked and value != state.default:
-            yield f"{entry} has no effect: Kubernetes {profile.version} has locked this gate, and would not start"
+            yield f"{entry} cannot be obeyed: Kubernetes {profile.version} has locked this gate"
         elif name not in GATES:
             if value != gate_state(name, NEWEST).default:
-                yield f"{entry} has no effect: Sextant cannot switch this gate"
+                yield f"{entry} cannot be obeyed: Sextant cannot switch this gate"
         elif GATES[name].limit and not value:
-            yield f"{entry} is obeyed in part: {GATES[name].limit}"
+            yield f"{entry} would be obeyed only in part: {GATES[name].limit}"
 
 
 def _is_enabled(name: str, profile: ApiProfile) -> bool:

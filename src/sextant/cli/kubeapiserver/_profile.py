@@ -1,10 +1,12 @@
 """``--emulated-version``, ``--feature-gates`` and ``--runtime-config``.
 
-An entry of the last two that cannot be obeyed gives a notice and no error, since released versions accept any value.
+A gate that cannot be obeyed is an error. An API that cannot be added gets a notice, and its clients get 404.
 """
 
 import os
 from pathlib import Path
+
+import click
 
 from sextant.api._versions.profile import ApiProfile, UnsupportedVersionError, profile_of
 from sextant.cli.kubeapiserver.flags import Flags
@@ -14,15 +16,17 @@ _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0"
 
 def read_profile(flags: Flags) -> tuple[ApiProfile, list[str]]:
     """Return the profile that the flags ask for, and notices of what in them is not obeyed."""
-    gates, bad_gates = _switches(flags, "feature-gates", bare="")
-    apis, bad_apis = _switches(flags, "runtime-config", bare="true")
+    gates = _switches(flags, "feature-gates", bare="")
+    apis = _switches(flags, "runtime-config", bare="true")
     profile = ApiProfile(_version(flags), gates, apis)
-    notices = bad_gates + bad_apis
-    if gates or apis:
-        from sextant.api._versions.emulation import emulation_of
+    if not (gates or apis):
+        return profile, []
+    from sextant.api._versions.emulation import emulation_of
+    from sextant.api._versions.gates import unmet_gates
 
-        notices += emulation_of(profile).notices
-    return profile, notices
+    if unmet := list(unmet_gates(profile)):
+        raise click.ClickException("; ".join(unmet))
+    return profile, list(emulation_of(profile).notices)
 
 
 def is_log_discarded() -> bool:
@@ -43,14 +47,13 @@ def _version(flags: Flags) -> str:
         raise flags.invalid("emulated-version", str(error)) from error
 
 
-def _switches(flags: Flags, flag: str, *, bare: str) -> tuple[tuple[tuple[str, bool], ...], list[str]]:
-    """Return a flag's ``name=bool`` entries, and notices of the malformed. ``bare`` is the value of a name alone."""
-    switches, notices = [], []
+def _switches(flags: Flags, flag: str, *, bare: str) -> tuple[tuple[str, bool], ...]:
+    """Return a flag's ``name=bool`` entries. ``bare`` is the value of a name alone."""
+    switches = []
     for entry in flags.listed(flag):
         name, _, text = entry.removeprefix("kube:").partition("=")
         value = _BOOLEANS.get(text.strip().lower() or bare)
         if value is None:
-            notices.append(f"--{flag} {entry} has no effect: want NAME=true or NAME=false")
-        else:
-            switches.append((name.strip(), value))
-    return tuple(switches), notices
+            raise flags.invalid(flag, f"want NAME=true or NAME=false, not {entry}")
+        switches.append((name.strip(), value))
+    return tuple(switches)

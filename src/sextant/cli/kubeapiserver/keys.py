@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 from sextant.apiserver.pki.certificates import Subject, issue, new_authority
 from sextant.apiserver.pki.cluster import SERVER_NAMES
 from sextant.apiserver.pki.credentials import Credentials, FrontProxy
-from sextant.cli.kubeapiserver._cipher_suites import tls12_ciphers
+from sextant.cli._cipher_suites import tls12_ciphers
 from sextant.cli.kubeapiserver.flags import Flags
 from sextant.foundation import _presence
 from sextant.foundation.clock import SystemClock

@@ -6,7 +6,6 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from sextant.api._versions.release import NEWEST
 from sextant.client.kubeconfig import ClientConfig
 from sextant.client.leaderelection import LeaseSettings, unique_identity
 from sextant.controllers.builtin import CONTROLLERS
@@ -17,7 +16,15 @@ from sextant.controllers.manager import chosen
 from sextant.controllers.program._node_cidr_flags import add_node_cidr_flags, with_node_cidrs
 from sextant.controllers.program.names import ABSENT, ALIASES
 from sextant.controllers.program.standalone import StandaloneConfig
-from sextant.extension.flags import DEBUG_FROM, VERSION, client_config, component_parser, serving_options, switch
+from sextant.extension.flags import (
+    DEBUG_FROM,
+    VERSION,
+    client_config,
+    component_parser,
+    require_default_gates,
+    serving_options,
+    switch,
+)
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Program, Serve
@@ -73,6 +80,7 @@ def kube_controller_manager(arguments: Sequence[str], serve: Serve) -> int:
         if flags.help or flags.version:
             sys.stdout.write(parser.format_help() if flags.help else f"{VERSION}\n")
             return 0
+        require_default_gates(flags)
         config = _standalone(flags)
     except (SextantError, OSError, ValueError) as error:
         sys.stderr.write(f"Error: {error}\n")
@@ -80,8 +88,6 @@ def kube_controller_manager(arguments: Sequence[str], serve: Serve) -> int:
     for name, reason in _WITHOUT_EFFECT.items():
         if getattr(flags, name):
             sys.stderr.write(f"Warning: --{name} has no effect: {reason}\n")
-    if flags.feature_gates:
-        sys.stderr.write(f"Warning: --feature-gates has no effect: the defaults of {NEWEST} are on\n")
     level = "debug" if flags.v >= DEBUG_FROM else "info"
     return serve({"kube-controller-manager": config}, log_format=flags.logging_format, level=level)
 

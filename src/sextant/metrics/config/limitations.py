@@ -1,4 +1,4 @@
-"""The valid settings of a ``prometheus.yml`` that will not work. ``promtool`` and the server both report them."""
+"""The valid settings of a ``prometheus.yml`` that the server refuses or ignores. ``promtool`` warns of both."""
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -6,10 +6,8 @@ from typing import TYPE_CHECKING
 from sextant.foundation.deferred import DeferredModule
 from sextant.metrics.config.document import Config
 from sextant.metrics.config.sections import RemoteWrite
-from sextant.prometheus.config.decode import DiscoveryConfigs
-from sextant.prometheus.config.fields import Settings, declared
-from sextant.prometheus.discovery.catalog import discovery_problem
-from sextant.prometheus.discovery.settings import KubernetesDiscovery
+from sextant.prometheus.config.fields import Settings
+from sextant.prometheus.discovery._unsupported_settings import secret_references, unsupported_settings
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.textparse.formats import Protocol
 
@@ -22,26 +20,38 @@ else:
 _USE_A_PROXY = "use a proxy that signs requests"
 
 
-def config_warnings(config: Config, jobs: Sequence[ScrapeConfig]) -> list[str]:
-    """Return a warning for each setting of ``config`` and its ``jobs`` that has no effect or cannot work here.
+def config_refusals(config: Config, jobs: Sequence[ScrapeConfig]) -> list[str]:
+    """Return the settings without which the server would lose data or a protection, and which it therefore refuses.
 
     It makes no connection and reads no credentials.
     """
-    found = [f'scrape job "{job.job_name}": {text}' for job in jobs for text in _job_problems(job)]
+    found = [
+        f'scrape job "{job.job_name}": {text}' for job in jobs for text in unsupported_settings(job, job.discovery)
+    ]
     for index, alertmanager in enumerate(config.alerting.alertmanagers):
-        texts = list(_problems(alertmanager, alertmanager.discovery))
+        texts = list(unsupported_settings(alertmanager, alertmanager.discovery))
         if alertmanager.sigv4 is not None:
             texts.append(f"sigv4 is not supported; {_USE_A_PROXY}")
         found += [f"alertmanagers[{index}]: {text}" for text in texts]
     for index, writer in enumerate(config.remote_write):
-        ignored = ("round_robin_dns", "failed_request_logging", "convert_nhcb_to_classic")
-        texts = [signing_problem(writer), *_secret_references(writer), *_without_effect(writer, *ignored)]
+        texts = [signing_problem(writer), *secret_references(writer)]
+        if writer.convert_nhcb_to_classic:
+            texts.append("convert_nhcb_to_classic is not supported")
+        found += [f"remote_write[{index}]: {text}" for text in texts if text]
+    for index, reader in enumerate(config.remote_read):
+        found += [f"remote_read[{index}]: {text}" for text in secret_references(reader)]
+    return list(dict.fromkeys(found))
+
+
+def config_warnings(config: Config, jobs: Sequence[ScrapeConfig]) -> list[str]:
+    """Return a warning for each hint in ``config`` and its ``jobs`` that has no effect."""
+    unasked = f"{Protocol.OPENMETRICS_2_0_0} in scrape_protocols has no effect: targets are not asked for it"
+    found = [f'scrape job "{job.job_name}": {unasked}' for job in jobs if Protocol.OPENMETRICS_2_0_0 in job.protocols]
+    for index, writer in enumerate(config.remote_write):
+        texts = list(_without_effect(writer, "round_robin_dns", "failed_request_logging"))
         if writer in config.remote_write[:index]:
             texts.append("an identical entry comes before this one, which has no effect")
-        found += [f"remote_write {writer.url}: {text}" for text in texts if text]
-    found += [
-        f"remote_read {reader.url}: {text}" for reader in config.remote_read for text in _secret_references(reader)
-    ]
+        found += [f"remote_write {writer.url}: {text}" for text in texts]
     tsdb = config.storage.tsdb
     found += [f"storage.tsdb: {text}" for text in _without_effect(tsdb, "stale_series_compaction_threshold")]
     found += [f"storage.tsdb.chunk_encoding: {text}" for text in _without_effect(tsdb.chunk_encoding, "floats")]
@@ -60,33 +70,6 @@ def signing_problem(writer: RemoteWrite) -> str:
     if writer.sigv4 is not None and (missing := extras.missing_extra("aws")):
         return f"sigv4 {missing}"
     return ""
-
-
-def _job_problems(job: ScrapeConfig) -> Iterator[str]:
-    yield from _problems(job, job.discovery)
-    if Protocol.OPENMETRICS_2_0_0 in job.protocols:
-        yield f"{Protocol.OPENMETRICS_2_0_0} in scrape_protocols has no effect: targets are not asked for it"
-
-
-def _problems(section: Settings, discovery: DiscoveryConfigs) -> Iterator[str]:
-    yield from _secret_references(section)
-    for key, mechanisms in discovery.by_key.items():
-        for settings in mechanisms:
-            yield from filter(None, [discovery_problem(key, settings)])
-            yield from _secret_references(settings)
-            if isinstance(settings, KubernetesDiscovery):
-                ignored = _without_effect(settings.http.tls_config, "min_version", "max_version")
-                yield from (f"{key}: tls_config.{text}" for text in ignored)
-
-
-def _secret_references(section: Settings) -> Iterator[str]:
-    """Yield a warning for each ``*_ref`` field that is set. These name entries of a secret manager."""
-    for item in declared(type(section)):
-        value = getattr(section, item.name)
-        if isinstance(value, Settings):
-            yield from _secret_references(value)
-        elif item.key.endswith("_ref") and value:
-            yield f"{item.key} has no effect: there is no secret manager"
 
 
 def _without_effect(section: Settings, *names: str) -> Iterator[str]:

@@ -10,7 +10,7 @@ from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
-from sextant.metrics.config.limitations import config_warnings
+from sextant.metrics.config.limitations import config_refusals, config_warnings
 from sextant.metrics.rules.check import FAILURE, LINT_FAILURE, SUCCESS, CheckOptions, check_rules
 from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.discovery.target_group import TargetGroup
@@ -69,6 +69,7 @@ def check_config(
             output.write("\n")
             code = FAILURE
             continue
+        output.writelines(f"  WARNING: Sextant's server refuses {text}\n" for text in config_refusals(config, jobs))
         output.writelines(f"  WARNING: {warning}\n" for warning in config_warnings(config, jobs))
         if rules:
             output.write(f"  SUCCESS: {len(rules)} rule files found\n")

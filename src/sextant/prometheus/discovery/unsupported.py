@@ -1,6 +1,6 @@
 """Prometheus service discovery mechanisms that Sextant does not implement.
 
-Their configuration is parsed and validated, so that a file loads unchanged. A job that uses one reports an alternative.
+Their configuration is validated, so that ``promtool`` can check it. A server refuses it, and names an alternative.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,7 +24,7 @@ from sextant.prometheus.config.scalars import (
 from sextant.prometheus.discovery.settings import check_server_url
 
 INSTEAD: Final = (
-    "{kind}_sd_configs is read but not carried out: let a program that lists these targets serve them to "
+    "{kind}_sd_configs is not supported: let a program that lists these targets serve them to "
     "http_sd_configs, "
     "or write them to a file for file_sd_configs"
 )

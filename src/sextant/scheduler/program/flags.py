@@ -8,8 +8,14 @@ from pathlib import Path
 import msgspec
 import orjson
 
-from sextant.api._versions.release import NEWEST
-from sextant.extension.flags import DEBUG_FROM, VERSION, client_config, component_parser, serving_options
+from sextant.extension.flags import (
+    DEBUG_FROM,
+    VERSION,
+    client_config,
+    component_parser,
+    require_default_gates,
+    serving_options,
+)
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Program, Serve
@@ -45,14 +51,11 @@ def kube_scheduler(arguments: Sequence[str], serve: Serve) -> int:
         if flags.write_config_to:
             flags.write_config_to.write_text(yamlio.dump(orjson.loads(msgspec.json.encode(file))), encoding="utf-8")
             return 0
+        require_default_gates(flags)
         config = _standalone(flags, file)
     except (SextantError, OSError, ValueError) as error:
         sys.stderr.write(f"Error: {error}\n")
         return 1
-    if flags.feature_gates:
-        sys.stderr.write(
-            f"Warning: --feature-gates has no effect: the defaults of {NEWEST} and GenericWorkload are on\n"
-        )
     return serve(
         {"kube-scheduler": config}, log_format=flags.logging_format, level="debug" if flags.v >= DEBUG_FROM else "info"
     )

@@ -55,10 +55,10 @@ class _Endpoint:
     """The lifecycle shared by the HTTP and gRPC servers."""
 
     def __init__(self, config: ServerConfig, settings: Settings, authenticator: str) -> None:
-        if config.middlewares:  # most configurations refuse them; health_check, zpages and explorer do not
-            settings.logger.warning("'middlewares' have no effect in this collector")
+        if config.middlewares:
+            raise ValueError("'middlewares' are not supported: this collector has no middleware extensions")
         if config.tls is not None and config.transport == "unix":
-            settings.logger.warning("'tls' has no effect with 'transport: unix': the socket serves plain text")
+            raise ValueError("'tls' is not supported with 'transport: unix': remove it, or listen on TCP")
         if getattr(config, "auth", None) is not None and not authenticator:
             raise ValueError("'auth' names no authenticator: set one, or remove 'auth' to admit everybody")
         self._endpoint = config

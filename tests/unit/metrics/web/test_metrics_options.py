@@ -11,6 +11,7 @@ import yaml
 
 from sextant.client.resources import DEPLOYMENTS
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.notifier.storage_alert import StorageAlert
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -64,7 +65,7 @@ async def test_features_of_scraping(serving, caplog):
     async def expose(_request):
         return Response(200, [("content-type", "application/openmetrics-text; version=1.0.0")], body)
 
-    features = "--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels,extra-scrape-metrics,st-storage"
+    features = "--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels,extra-scrape-metrics,old-ui"
     async with StandaloneHost("target") as host:
         target = HttpServer(expose, [TCPListener("127.0.0.1", 0)])
         await target.start(host)
@@ -78,7 +79,7 @@ async def test_features_of_scraping(serving, caplog):
             await client.found(f"scrape_body_size_bytes == {len(body)}")
         await target.stop()
     assert (series["values"][0], series["values"][1][1]) == ([born, "0"], "7")
-    assert "st-storage is not supported" in caplog.text
+    assert "old-ui is not supported" in caplog.text
 
 
 async def test_every_path_needs_the_password(serving, tmp_path):
@@ -137,9 +138,14 @@ def test_a_full_disk_fires_an_alert_until_there_is_room():
     assert [(one.last_sent_at, bool(one.resolved_at)) for one in sent] == [(1001, False), (1070, False), (1071, True)]
 
 
-async def test_start_timestamps_stay_off_as_the_warning_says(serving, caplog):
-    features = "--enable-feature=use-start-timestamps,promql-experimental-functions"
-    async with serving(features) as client:
-        (series,) = await client.found("count(start_timestamp(up)) or -count(up)")
-    assert series["value"][1] == "-2"
-    assert "use-start-timestamps is not supported and has no effect" in caplog.text
+@pytest.mark.parametrize(
+    ("flag", "config", "message"),
+    [
+        ("--enable-feature=use-start-timestamps", "", "use-start-timestamps is not supported"),
+        ("--log.level=info", "scrape_configs: [{job_name: a, nomad_sd_configs: [{}]}]", "nomad_sd_configs is not"),
+    ],
+)
+async def test_what_would_change_results_unnoticed_is_refused(serving, flag, config, message):
+    with pytest.raises(SextantError, match=message):
+        async with serving(flag, config=config):
+            pytest.fail("the server has started")

@@ -13,6 +13,7 @@ import bcrypt
 import pytest
 
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import EXTENSION
 from sextant.telemetry.confmap.decoding import decode, encode
@@ -224,10 +225,10 @@ def test_inline_passwords_are_secrets() -> None:
 
 
 @pytest.mark.parametrize("name", ["health_check", "zpages"])
-async def test_a_server_that_tolerates_middlewares_warns(name: str, caplog) -> None:
+async def test_middlewares_are_refused(name: str) -> None:
     factory, config = configured(EXTENSION, name, "middlewares: [{id: limiter}]")
-    factory.create(config, {"settings": settings_for(name)})
-    assert "'middlewares' have no effect" in caplog.text
+    with pytest.raises((ValueError, SextantError), match="'middlewares' are not supported"):
+        factory.create(config, {"settings": settings_for(name)})
 
 
 @pytest.mark.parametrize("kept", ["$1$salt$abc", "$5$salt$abc", "$6$salt$abc", "$y$j9T$salt$abc", "$argon2id$v=19$a"])

@@ -140,11 +140,6 @@ async def test_a_log_level_that_is_not_in_force_is_named(caplog, threshold, leve
         assert ("use --log-level" in caplog.text) == is_named
 
 
-async def test_a_gate_without_effect_is_warned_of(caplog) -> None:
-    async with collector(IDLE, gates="receiver.foo"):
-        assert caplog.text.count('the feature gate "receiver.foo" has no effect') == 1
-
-
 @pytest.mark.parametrize(("paths", "is_named"), [("[stdout]", True), ("[stderr]", False)])
 async def test_error_output_paths_are_warned_of(caplog, paths, is_named) -> None:
     async with collector(IDLE, f"service::telemetry::logs::error_output_paths: {paths}"):

@@ -19,11 +19,11 @@ from sextant.wire.grpc.framing import GrpcError
 from sextant.wire.http.client import HttpClient
 
 
-def test_tls_on_a_unix_socket_is_warned_of(tmp_path: Path, caplog) -> None:
+def test_tls_on_a_unix_socket_is_refused(tmp_path: Path) -> None:
     tls = {"cert_file": str(tmp_path / "tls.crt"), "key_file": str(tmp_path / "tls.key")}
     config = decode({"endpoint": str(tmp_path / "socket"), "transport": "unix", "tls": tls}, GRPCServerConfig)
-    GRPCEndpoint(config, settings_for("otlp"), lambda _: None)
-    assert "'tls' has no effect with 'transport: unix'" in caplog.text
+    with pytest.raises(ValueError, match="'tls' is not supported with 'transport: unix'"):
+        GRPCEndpoint(config, settings_for("otlp"), lambda _: None)
 
 
 MEGABYTE = payload(Signal.LOGS, [{"body": "x" * 1_000_000}]).data

@@ -159,17 +159,16 @@ async def test_mistakes(config: str, problem: str) -> None:
         await found(config)
 
 
-def test_a_detector_that_will_find_nothing_says_so_before_it_starts(caplog) -> None:
-    config = "{detectors: [env, gcp, ecs], gcp: {endpoint: 'http://127.0.0.1:0'}, ecs: {resource_attributes: {}}}"
-    processor("resource_detection", config, Signal.TRACES, Sink())
-    assert caplog.messages == [
-        "the detector ecs is not implemented, and finds nothing",
-    ]
-
-
-def test_client_settings_without_effect_are_warned_of(caplog) -> None:
-    processor("resource_detection", "{headers: {a: b}, proxy_url: 'http://127.0.0.1:1'}", Signal.TRACES, Sink())
-    assert caplog.messages == ["these keys have no effect on the detectors: headers, proxy_url"]
+@pytest.mark.parametrize(
+    ("config", "message"),
+    [
+        ("{detectors: [env, ecs], ecs: {resource_attributes: {}}}", "the detector ecs is not implemented"),
+        ("{headers: {a: b}, proxy_url: 'http://127.0.0.1:1'}", "does not support headers, proxy_url"),
+    ],
+)
+def test_what_would_not_be_detected_as_written_is_refused(config, message) -> None:
+    with pytest.raises((ValueError, InvalidError), match=message):
+        processor("resource_detection", config, Signal.TRACES, Sink())
 
 
 def test_the_default_endpoints_are_the_collectors(monkeypatch) -> None:

@@ -117,30 +117,13 @@ def test_grok_patterns(pattern, line, some):
     assert some.items() <= compile_grok(f"%{{{pattern}}}", (), only_named=True).extract(line).items()
 
 
-def test_the_collectors_other_feature_gates_are_noted():
+def test_a_feature_gate_is_applied_or_refused():
     gates = Gates()
-    gates.parse("service.profilesSupport,filelog.allowFileDeletion,-receiver.filelog.mtimeSortType")
-    assert gates.without_effect == ["filelog.allowFileDeletion", "receiver.filelog.mtimeSortType"]
-    with pytest.raises(GateError, match="no such feature gate"):
-        gates.parse("servise.profilesSupport")
-
-
-@pytest.mark.parametrize(
-    "gate",
-    [
-        "configoptional.AddEnabledField",
-        "datadog.EnableReceiveResourceSpansV2",
-        "filter.filterlog.useOTTLBridge",
-        "hostmetrics.process.bootTimeCache",
-        "logs.jsonParserArray",
-        "parser.uri.ecscompliant",
-        "transform.flatten.logs",
-    ],
-)
-def test_feature_gates_that_do_not_begin_with_a_component_kind_are_noted(gate):
-    gates = Gates()
-    gates.parse(gate)
-    assert gates.without_effect == [gate]
+    gates.parse("service.profilesSupport,filelog.allowFileDeletion")
+    assert gates.is_on("service.profilesSupport")
+    for entry in ("-receiver.filelog.mtimeSortType", "servise.profilesSupport"):
+        with pytest.raises(GateError, match="no such feature gate"):
+            gates.parse(entry)
 
 
 async def test_a_polling_receiver_outlives_a_full_queue_and_its_own_failure(caplog):

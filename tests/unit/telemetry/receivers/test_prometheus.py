@@ -15,6 +15,7 @@ from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.receivers.prometheus.config import jobs_of, part_of
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
 from sextant.testing.http_stub import StubServer, answering
 from sextant.testing.telemetry import Sink
@@ -213,11 +214,15 @@ async def test_targets_are_discovered_with_the_allocators_tls(tmp_path: Path, is
     assert {request.path for request in allocator.requests} == set(allocator.texts)
 
 
-def test_client_settings_that_the_allocator_does_not_get_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
-    keys = "endpoint: 'http://127.0.0.1:1', collector_id: me, headers: {a: b}"
-    for more in ("", ", auth: {authenticator: basicauth}, proxy_url: 'http://127.0.0.1:2'"):
-        receiver("prometheus", f"target_allocator: {{{keys}{more}}}", {Signal.METRICS: Sink()})
-    assert caplog.messages == ["these keys of 'target_allocator' have no effect: auth, proxy_url"]
+def test_client_settings_that_the_allocator_does_not_get_are_refused() -> None:
+    keys = "endpoint: 'http://127.0.0.1:1', collector_id: me, auth: {authenticator: a}, proxy_url: 'http://127.0.0.1:2'"
+    with pytest.raises(ValueError, match="not supported: auth, proxy_url"):
+        receiver("prometheus", f"target_allocator: {{{keys}}}", {Signal.METRICS: Sink()})
+
+
+def test_a_job_whose_targets_cannot_be_found_is_refused() -> None:
+    with pytest.raises(ValueError, match="nomad_sd_configs is not supported"):
+        jobs_of(part_of({"scrape_configs": [{"job_name": "a", "nomad_sd_configs": [{}]}]}))
 
 
 @pytest.mark.parametrize(

@@ -161,14 +161,14 @@ async def test_a_nul_trailer_that_a_pattern_splits_at_is_in_the_body_but_not_in_
     assert [record["body"] for record in records] == [frame] * 2
 
 
-@pytest.mark.parametrize(
-    ("more", "warning"),
-    [
-        ("udp: {listen_address: '127.0.0.1:0'}", "'udp' has no effect"),
-        ("max_octets: 100", "'max_octets' has no effect"),
-    ],
-)
-def test_settings_without_effect_are_warned_of(more: str, warning: str, caplog: pytest.LogCaptureFixture) -> None:
-    receiver("syslog", f"protocol: rfc5424\ntcp: {{listen_address: '127.0.0.1:0'}}\n{more}", {Signal.LOGS: Sink()})
+def test_a_limit_that_would_not_hold_is_refused() -> None:
+    config = "protocol: rfc5424\ntcp: {listen_address: '127.0.0.1:0'}\nmax_octets: 100"
+    with pytest.raises(InvalidError, match="'max_octets' is not supported"):
+        receiver("syslog", config, {Signal.LOGS: Sink()})
+
+
+def test_udp_beside_tcp_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+    config = "protocol: rfc5424\ntcp: {listen_address: '127.0.0.1:0'}\nudp: {listen_address: '127.0.0.1:0'}"
+    receiver("syslog", config, {Signal.LOGS: Sink()})
     (message,) = caplog.messages
-    assert warning in message
+    assert "'udp' has no effect" in message

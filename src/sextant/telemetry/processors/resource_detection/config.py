@@ -49,7 +49,7 @@ NOT_IMPLEMENTED: Final = (
     *("akamai", "consul", "digitalocean", "dynatrace", "ecs", "elastic_beanstalk", "hetzner", "nova", "openshift"),
     *("oraclecloud", "scaleway", "upcloud", "vultr"),
 )
-"""The Collector's detectors that are accepted with a warning, and find nothing."""
+"""The Collector's detectors that are refused. Their sections may stay in a file while ``detectors`` lacks them."""
 
 
 class Switch(Config, frozen=True):
@@ -163,7 +163,9 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
 
     def __post_init__(self) -> None:
         for name in self.detectors:
-            if name not in (*_DEFAULT, *NOT_IMPLEMENTED, "k8snode"):
+            if name in NOT_IMPLEMENTED:
+                raise ValueError(f"the detector {name} is not implemented: remove it from 'detectors'")
+            if name not in (*_DEFAULT, "k8snode"):
                 raise ValueError(f"invalid detector key: {name} (valid values: [{' '.join(_DEFAULT)}])")
         if self.retry.enabled and not self.timeout and not self.retry.max_elapsed_time:
             raise ValueError(
@@ -179,8 +181,6 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
             ValueError: the configuration names an attribute that the detector does not have.
 
         """
-        if detector in NOT_IMPLEMENTED:
-            return frozenset()
         section = getattr(self, "lambda_" if detector == "lambda" else detector)
         name = "k8s_api" if detector == "k8snode" else detector
         default = _DEFAULT[name]

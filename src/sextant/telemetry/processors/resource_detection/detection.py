@@ -40,12 +40,10 @@ class Detection:
         self._settings = settings
         self._environ = environ
         self._root = root
-        if ignored := config.changed("auth", "cookies", "headers", "proxy_url", "tls"):
-            settings.logger.warning("these keys have no effect on the detectors: %s", ", ".join(ignored))
+        if keys := config.changed("auth", "cookies", "headers", "proxy_url", "tls"):
+            raise ValueError(f"the detectors use a plain HTTP client, which does not support {', '.join(keys)}")
         for name in config.detectors:
-            if name in NOT_IMPLEMENTED:
-                settings.logger.warning("the detector %s is not implemented, and finds nothing", name)
-            elif isinstance(getattr(config, name, None), Remote) and not self._endpoint(name):
+            if isinstance(getattr(config, name, None), Remote) and not self._endpoint(name):
                 settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
 
     def _endpoint(self, name: str) -> str:

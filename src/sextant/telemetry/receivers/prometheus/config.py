@@ -12,6 +12,7 @@ from sextant.foundation.path_access import Content
 from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.discovery._unsupported_settings import unsupported_settings
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
 from sextant.prometheus.discovery.settings import HttpDiscovery
 from sextant.prometheus.scrape.config import ScrapeConfig, ScrapeFile, ScrapeOnlyConfig, inherit_all
@@ -100,7 +101,7 @@ def jobs_of(part: ScrapeOnlyConfig) -> list[ScrapeConfig]:
     """Return all scrape configs, including those from ``scrape_config_files``.
 
     Raises:
-        ValueError: a file has no scrape configs, or a job name is duplicated.
+        ValueError: a file has no scrape configs, a job name is duplicated, or a job cannot work here.
         OSError: a file cannot be read.
 
     """
@@ -113,6 +114,9 @@ def jobs_of(part: ScrapeOnlyConfig) -> list[ScrapeConfig]:
         inherit_all(jobs, part.global_)
     except SettingsError as error:
         raise ValueError(str(error)) from error
+    for job in jobs:
+        if problem := next(unsupported_settings(job, job.discovery), ""):
+            raise ValueError(f'scrape job "{job.job_name}": {problem}')
     _fall_back_to_text(jobs)
     return jobs
 

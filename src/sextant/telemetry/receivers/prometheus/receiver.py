@@ -37,8 +37,8 @@ class PrometheusReceiver(Sliced):
         self._tasks = TaskSet(self._on_failure)
         self._allocation: TargetAllocatorClient | None = None
         allocator = config.target_allocator
-        if allocator is not None and (ignored := allocator.changed("auth", "cookies", "proxy_url")):
-            settings.logger.warning("these keys of 'target_allocator' have no effect: %s", ", ".join(ignored))
+        if allocator is not None and (keys := allocator.changed("auth", "cookies", "proxy_url")):
+            raise ValueError(f"these keys of 'target_allocator' are not supported: {', '.join(keys)}")
 
     async def start(self, host: Host) -> None:
         self._manager.apply(jobs_of(self._part), self._external)

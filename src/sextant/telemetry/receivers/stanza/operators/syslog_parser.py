@@ -9,7 +9,6 @@ from sextant.telemetry.receivers.stanza.operators.parser_config import SyslogPar
 from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
 from sextant.telemetry.receivers.stanza.operators.standard import text_of
 from sextant.telemetry.receivers.stanza.syslog import SyslogError, SyslogReader, severity_of
-from sextant.telemetry.receivers.stanza.tolerance import tolerate
 
 
 class SyslogParser(ParserOperator):
@@ -19,7 +18,7 @@ class SyslogParser(ParserOperator):
         super().__init__(config, logger)
         assert config.syslog is not None, "the configuration was prepared"
         if config.syslog.max_octets:
-            tolerate("'max_octets' has no effect: the receiver's 'max_log_size' limits a message")
+            raise ValueError("'max_octets' is not supported: the receiver's 'max_log_size' limits a message")
         self._syslog = SyslogReader(config.syslog.reader())
         self._trailer = config.syslog.trailer()
         self._now = self._time = 0

@@ -1,4 +1,4 @@
-"""Translates ``--tls-cipher-suites`` from Go's names to an OpenSSL cipher list."""
+"""Translates cipher suites from Go's names to an OpenSSL cipher list."""
 
 import logging
 from collections.abc import Sequence
@@ -36,7 +36,7 @@ def tls12_ciphers(names: Sequence[str]) -> str:
     """
     for name in names:
         if name in _BROKEN:
-            _log.warning("--tls-cipher-suites: %s is insecure and is not offered", name)
+            _log.warning("the cipher suite %s is insecure and is not offered", name)
         elif name not in _OPENSSL_NAMES and name not in _TLS13:
             raise ValueError(f"Cipher suite {name} not supported or doesn't exist")
     return ":".join(openssl for name, openssl in _OPENSSL_NAMES.items() if name in names)
