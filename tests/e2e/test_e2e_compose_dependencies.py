@@ -72,7 +72,8 @@ def test_a_stopped_service_holds_no_port(compose, other, form):
     compose.define(web=server("first", ports=["5091:80"]))
     other.define(site=server("second", ports=["5091:80"]))
     compose("up -d")
-    assert "in place of 5091" in other("up -d").err
+    assert "--any-port" in other("up -d", code=1).err
+    assert "in place of 5091" in other("--any-port up -d").err
     other(f"-p {compose.name} stop web")
     other("up -d")
     until(lambda: other.ask(5091) == "second", 60)
@@ -82,23 +83,24 @@ def test_a_stopped_service_holds_no_port(compose, other, form):
     until(lambda: other.ask(5091) == "first", 60)
 
 
-def test_dev_keeps_the_pods_of_the_fourth_release_until_their_service_changes(cluster, fourth_release):
-    compose, folder = with_dev(cluster, "earlier")
-    services = {"site": server("up", ports=["5092:80"], restart="no"), "worker": service(volumes=["/data"])}
+def test_under_dev_a_service_is_confined_runs_once_and_needs_its_external_resources(cluster):
+    compose, folder = with_dev(cluster, "meaning")
+    script = "grep Seccomp: /proc/self/status >>/out/rows; exit 1"
+    services = {"db": service(), "seed": service(script, volumes=["./out:/out"])}
+    for kind, keys in (("volumes", {"volumes": ["theirs:/v"]}), ("networks", {"networks": ["theirs"]})):
+        compose.define(top={kind: {"theirs": {"external": True}}}, db=service(**keys))
+        refused = folder.dev("--once")
+        assert (refused.code, "found" in refused.err, compose.states()) == (1, True, {}), refused.err
     compose.define(**services)
-
-    def deploy(**options):
-        done = folder.dev("--once", **options)
-        assert done.code == 0, done.err
-        return {name: row["ID"] for name, row in compose.containers().items()}
-
-    before = deploy(env={"PYTHONPATH": str(fourth_release / "src")})
-    assert deploy() == before
-    until(lambda: folder.shell("worker", "nslookup -type=a site. 127.0.0.11").code == 0, 60)
-    services["worker"]["ulimits"] = {"core": 0}
-    compose.define(**services)
-    assert [name for name, container in deploy().items() if container != before[name]] == ["worker"]
-    compose("down -t0")
+    assert folder.dev("--once").code == 1
+    assert (compose.states()["seed"], folder.lines("rows")) == ("exited", ["Seccomp:\t2"])
+    compose.define(db=service())
+    assert folder.dev("--once").code == 0
+    compose("kill db")
+    until(lambda: compose.states() == {"db": "exited"}, 60)
+    again = folder.dev("--once")
+    assert (again.code, compose.states()) == (0, {"db": "running"}), again.err
+    assert "deleted deployment/db" in folder.dev("--delete").err
 
 
 def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose, other, form):
@@ -109,7 +111,7 @@ def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose,
     }
     other.define(top=top, web=server("second", volumes=["data:/data"], networks={"theirs": {"aliases": ["guest"]}}))
     compose("up -d")
-    other("up -d")
+    other("--yes up -d")
 
     def ask(project, host):
         return project(f"exec web sh -c 'timeout 5 wget -q -O- http://{host}; true'").out.strip()

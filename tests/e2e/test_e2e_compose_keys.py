@@ -5,6 +5,7 @@ import os
 import pytest
 
 from tests.support.clusters import needs_node
+from tests.support.docker.compose import reach
 from tests.support.docker.compose.comparison import compare, compare_in_turns, sextant_compose
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400)]
@@ -46,7 +47,7 @@ def test_secrets_have_their_owners_in_a_read_only_container(compose, folder):
     assert compose("exec", "b", "sh", "-c", "test -S /var/run/docker.sock && cat /run/secrets/key").out == "password"
 
 
-def test_a_file_for_another_machine_runs_with_warnings(compose, folder):
+def test_a_file_for_another_machine_is_refused(compose, docker, folder):
     (folder / "compose.yaml").write_text(f"""
         services:
           a: {{{SLEEPER}, logging: {{driver: syslog}}, gpus: all, platform: linux/s390x, cpus: 999,
@@ -55,41 +56,17 @@ def test_a_file_for_another_machine_runs_with_warnings(compose, folder):
         networks:
           default: {{enable_ipv6: true, ipam: {{config: [{{subnet: 10.0.0.0/8}}, {{subnet: "fd00::/64"}}]}}}}
     """)
-    warnings = compose("up", "--detach").err
+    refused = sextant_compose(docker, folder, "up", "--detach")
     for word in ("logging.driver syslog", "gpus", "platform", "enable_ipv6", "ulimits.nofile", "ipam"):
-        assert word in warnings
-    assert compose("ps", "--services", "--status=running").out == "a\n"
+        assert word in refused.err
+    assert (refused.code, compose("ps", "--all", "--quiet").out) == (1, "")
 
 
-@pytest.fixture
-def other_machine(docker):
-    """The address of a web server in a network namespace beside the engine's host."""
-    script = """
-        ip netns add other
-        ip link add other type veth peer name eth0 netns other
-        ip address add 203.0.113.253/30 dev other; ip link set other up
-        ip -n other address add 203.0.113.254/30 dev eth0; ip -n other link set eth0 up
-    """
-    assert docker.cluster.run(["sh", "-ec", script]).code == 0
-    with docker.cluster.running(["ip", "netns", "exec", "other", "busybox", "httpd", "-f"]):
-        yield "203.0.113.254"
-    docker.cluster.run(["ip", "netns", "delete", "other"])
-
-
-def test_workloads_on_an_internal_network_reach_no_other_machine(docker, folder, other_machine):
-    server = "image: busybox, command: httpd -f, stop_signal: KILL"
-    (folder / "compose.yaml").write_text(f"""
-        x-sextant: {{kubernetes: true}}
-        services:
-          inner: {{{server}, networks: [back], volumes: [".:/run/secrets:ro"]}}
-          outer: {{{server}, networks: [back, default]}}
-        networks: {{back: {{internal: true}}}}
-    """)
-    started = sextant_compose(docker, folder, "up", "--detach")
-    assert started.code == 0, started.err
-    script = f"nc -w 9 outer 80 -e true && echo service; nc -w 3 {other_machine} 80 -e true && echo machine"
-    assert sextant_compose(docker, folder, "exec", "outer", "sh", "-c", script).lines == ["service", "machine"]
-    assert sextant_compose(docker, folder, "exec", "inner", "sh", "-c", script).lines == ["service"]
+@pytest.mark.parametrize("seeds", [range(3, 9), range(12, 18)], ids=["open", "firewall"])
+def test_exit_codes_and_reach_differ_only_in_accepted_ways(real_docker, docker, tmp_path, seeds):
+    with reach.with_servers(real_docker, is_docker=True) as theirs, reach.with_servers(docker, is_docker=False) as ours:
+        reach.set_firewall((theirs, ours), seeds[0])
+        assert {seed: found for seed in seeds if (found := reach.compare(theirs, ours, tmp_path, seed))} == {}
 
 
 @pytest.mark.parametrize("seed", range(3, 7))

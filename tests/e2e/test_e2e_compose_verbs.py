@@ -596,7 +596,7 @@ def test_nothing_starts_without_a_writable_mount_and_a_built_service_has_time_to
     assert (refused.code, flag in refused.err) == (1, True)
     assert compose.states() == {}
     compose("up -d other")
-    compose(f"{flag} up -d")
+    compose(f"{flag} --yes up -d")
     for line in ("restart", "down"):  # neither waits for the end of the other's hour
         until((outside / "up").exists)
         (outside / "up").unlink()

@@ -52,7 +52,7 @@ async def test_containers_show_their_ports_and_warnings_and_obey_the_buttons(com
     web = service("echo serving; exec httpd -f -p 80", ports=ports)
     compose.define(
         web=web,
-        cache=service(volumes=["/srv/elsewhere:/conf:ro"]),
+        cache=service(volumes=["/etc/localtime:/conf:ro"]),
         later=service(),
         typo=service(entrypoint=["/absent"]),
     )

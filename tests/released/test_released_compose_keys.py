@@ -1,4 +1,7 @@
-"""Each key of a Compose file gives the container and pod that the last release made, so an upgrade recreates none."""
+"""Each key of a Compose file gives the container that the last release made, so an upgrade recreates none.
+
+A pod differs only by its seccomp filter and its restart policy.
+"""
 
 import json
 import os
@@ -50,4 +53,9 @@ def test_containers_have_the_hashes_of_the_last_release(outputs):
 def test_workloads_have_the_pods_of_the_last_release(outputs):
     released, present = map(json.loads, outputs("-c", PRINT_PODS))
     assert "compose s-0" in released
+    assert present.keys() == released.keys()
+    for pod in (*present.values(), *released.values()):
+        pod["spec"].setdefault("securityContext", {}).pop("seccompProfile", None)
+        for key in ("sextant.dev/restart", "sextant.dev/stays-completed"):
+            pod["metadata"].setdefault("annotations", {}).pop(key, None)
     assert present == released

@@ -162,7 +162,9 @@ class Remover:
         try:
             await wait_until_gone(self.client, one.resource, one.obj)
         except SextantError as error:
-            return f"{one.name} is not deleted: {one_sentence(error)}"
+            listed = await self._list(one.resource, meta.namespace(one.obj), self._selector)  # a user may lack `get`
+            if listed is None or any(other.metadata["uid"] == one.metadata["uid"] for other in listed):
+                return f"{one.name} is not deleted: {one_sentence(error)}"
         self._deleted.append(one.name)
         self.report(f"deleted {one.name}")
         return ""

@@ -8,7 +8,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from sextant.foundation.clock import SYSTEM_CLOCK
+from sextant.foundation.clock import SystemClock
 from tests.support.docker.compose import reach
 from tests.support.docker.engines import our_engine, real_engine
 
@@ -41,14 +41,15 @@ def main() -> int:
             show(f"seed {seed}: " + ("\n  ".join(["differs", *differences]) if differences else "the same"))
             return bool(differences)
 
-        began, failed = SYSTEM_CLOCK.monotonic(), 0
+        clock = SystemClock()
+        began, failed = clock.monotonic(), 0
         for _, group in itertools.groupby(arguments.seeds, reach.has_firewall):
             seeds = list(group)
             reach.set_firewall((theirs, ours), seeds[0])
             with ThreadPoolExecutor(arguments.jobs) as pool:
                 failed += sum(pool.map(differs, seeds))
         count = len(arguments.seeds)
-        show(f"{failed} of {count} projects differ; {(SYSTEM_CLOCK.monotonic() - began) / count:.1f} s for each")
+        show(f"{failed} of {count} projects differ; {(clock.monotonic() - began) / count:.1f} s for each")
     return bool(failed)
 
 
