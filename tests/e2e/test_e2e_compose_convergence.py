@@ -462,8 +462,8 @@ def test_a_container_that_mounts_another_volume_is_replaced(compose):
     engine.delete(f"/volumes/{name}")
 
 
-def test_up_explains_the_sockets_view_and_an_outside_address(compose):
+def test_up_explains_the_sockets_view_and_with_root_warns_of_no_outside_address(compose):
     compose.define(web=service(volumes=["/var/run/docker.sock:/s.sock"], ports=["0.0.0.0:5094:80"]))
     warnings = compose("up -d", "SEXTANT_COMPOSE_HOST_IPS=1").err
     assert f"--allow-path {compose.cluster.data_dir}/run/docker.sock" in warnings
-    assert "outside clients appear to come from the network's gateway" in warnings
+    assert "outside clients appear to come from the network's gateway" not in warnings

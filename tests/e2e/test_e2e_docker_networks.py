@@ -12,7 +12,7 @@ import pytest
 
 from sextant.foundation.netns import open_socket
 from sextant.node.dns import message as dns
-from tests.support.clusters import needs_node, until
+from tests.support.clusters import needs_node, network_namespace, until
 from tests.support.docker.images import IMAGE
 from tests.support.rootless import OUTSIDE
 
@@ -318,3 +318,27 @@ def test_a_project_keeps_its_moved_port_and_its_callers_when_it_leaves_workloads
     finally:
         sextant(f"delete namespace {name} --wait=false")
         sextant("compose down")
+
+
+def test_a_server_sees_the_address_of_a_client_on_another_machine(docker, site):
+    script = (
+        "mkdir -p /www/cgi-bin; printf '#!/bin/sh\\necho; echo $REMOTE_ADDR' >/www/cgi-bin/peer; "
+        "chmod +x /www/cgi-bin/peer; exec httpd -f -p 0.0.0.0:80 -h /www"
+    )
+    name = site.create(script=script, PortBindings={"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "18081"}]})
+    docker.ok("POST", f"/containers/{name}/start")
+    with network_namespace() as other:
+        cable = f"ip link add lan up type veth peer eth0 netns {other[1].split('/')[2]}"
+        assert docker.cluster.run(["sh", "-ec", f"{cable}; ip address add 198.51.100.1/24 dev lan"]).code == 0
+        subprocess.run(
+            [*other, "sh", "-ec", "ip address add 198.51.100.77/24 dev eth0; ip link set eth0 up"], check=True
+        )
+
+        def seen() -> str:
+            curl = ["curl", "--noproxy", "*", "-sm", "3", "http://198.51.100.1:18081/cgi-bin/peer"]
+            return subprocess.run([*other, *curl], capture_output=True, text=True, check=False).stdout.strip()
+
+        until(seen)
+        assert seen() == "198.51.100.77"
+        docker.ok("POST", f"/containers/{name}/stop", t=0)
+        until(lambda: "18081" not in docker.cluster.run(["nft", "list", "table", "inet", "sextant_docker"]).out)

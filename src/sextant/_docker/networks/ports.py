@@ -1,6 +1,7 @@
 """Published ports. Upstream counterpart: libnetwork's port mapper.
 
 Other containers cannot reach the machine's loopback, so a rule leads the same port of their gateway to the container.
+With root, a rule also leads other machines there, so that the container sees their addresses.
 
 A project's container may accept a spare port for one that cannot be bound. It also answers at the *former* port,
 where its workload was or would be published, such as 8080 for 80, while no container asks for that port itself.
@@ -10,7 +11,7 @@ If the machine lacks the written address, as before DHCP has answered, the port 
 import asyncio
 import errno
 import logging
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address
@@ -22,12 +23,12 @@ from sextant._docker.model.ports import SPARE_PORTS, Binding, bindings, parse_po
 from sextant._docker.networks.bridges import Bridges
 from sextant._docker.networks.listeners import Listener, Listeners
 from sextant._docker.networks.port_rights import Access, PortRights, read_rights
-from sextant._docker.networks.rules import GatewayPort
+from sextant._docker.networks.rules import GatewayPort, PublicPort
 from sextant._docker.store.service import ContainerStore
 from sextant.api.hostports import EVERY_ADDRESS, FIRST_UNPRIVILEGED_PORT, LOOPBACK, OTLP_PORTS, PRIVILEGED_PORT_OFFSET
 from sextant.client._project_ports import release_ports
 from sextant.foundation._periodic import every
-from sextant.foundation.conntrack import forget_flows
+from sextant.foundation.conntrack import forget_flows, local_addresses
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net._machine_network import MachineNetwork
 
@@ -140,6 +141,7 @@ class Ports:
             ]:
                 self._bridges.ports[container.id] = at_gateway
                 await self._apply(at_gateway)
+            await self._route_outside_clients(published)
         except BaseException:
             await self.withdraw(container)
             raise
@@ -172,6 +174,22 @@ class Ports:
         mapping.listener, mapping.obstacle, mapping.awaited = listener, None, None
         logger.info("the container %s has got %s", published.rights.container.name, _address_of(written))
         await self._offer_former_ports()  # which also records the new port
+        await self._route_outside_clients(published)
+
+    async def _route_outside_clients(self, published: _Published) -> None:
+        """Write the rules of a container's ports that other machines reach."""
+        public = [
+            PublicPort(one.binding.protocol, one.binding.host_ip, one.port, published.address, one.binding.port)
+            for one in (mapping.listener for mapping in published.mappings)
+            if _is_public(one.binding) and self._keeps_addresses(one.binding)
+        ]
+        if public:
+            self._bridges.public_ports[published.rights.container.id] = public
+            await self._apply(public)
+
+    def _keeps_addresses(self, binding: Binding) -> bool:
+        """Whether a rule can carry a binding's outside clients: containers have only IPv4, and rules need root."""
+        return not self._machine.is_separate and ":" not in binding.host_ip
 
     async def withdraw(self, container: Container) -> None:
         if container.id in self._published:
@@ -179,28 +197,30 @@ class Ports:
                 if published := self._published.pop(container.id, None):
                     await published.close()
                 await self._offer_former_ports()
-        if at_gateway := self._bridges.ports.pop(container.id, None):
-            await self._apply(at_gateway)
+        at_gateway = self._bridges.ports.pop(container.id, ())
+        public = self._bridges.public_ports.pop(container.id, ())
+        if at_gateway or public:
+            await self._apply([*at_gateway, *public])
 
     async def close(self) -> None:
         """Close all listeners. The rules stay, as the containers do."""
         while self._published:
             await self._published.popitem()[1].close()
 
-    async def _apply(self, changed: Sequence[GatewayPort]) -> None:
+    async def _apply(self, changed: Sequence[GatewayPort | PublicPort]) -> None:
         """Write the rules. A tracked UDP flow would keep its former target for as long as its client sends."""
         await self._bridges.write_rules()
         if ports := {one.host_port for one in changed if one.protocol == "udp"}:
-            gateways = {str(pool.bridge_address.ip) for one in self._bridges.networks.values() for pool in one.pools}
             try:
-                await asyncio.to_thread(forget_flows, lambda flow: flow.port in ports and flow.destination in gateways)
+                own = local_addresses()
+                await asyncio.to_thread(forget_flows, lambda flow: flow.port in ports and flow.destination in own)
             except OSError as error:
                 logger.warning("clients of a published port may go on asking a container that is gone: %s", error)
 
     async def _map_all(self, published: _Published, wanted: Sequence[Binding]) -> None:
         container = published.rights.container
         earlier = {key: [int(one["HostPort"]) for one in entries or ()] for key, entries in container.ports.items()}
-        for binding in _narrowed(published, wanted):
+        for binding in _narrowed(published, wanted, self._keeps_addresses):
             held = earlier.get(f"{binding.port}/{binding.protocol}")
             try:
                 published.mappings.append(await self._map(published, binding, held.pop(0) if held else 0))
@@ -342,7 +362,13 @@ def _accepts_any_port(container: Container) -> bool:
     return container.extension is not None and container.extension.ports.any_port
 
 
-def _narrowed(published: _Published, wanted: Sequence[Binding]) -> Sequence[Binding]:
+def _is_public(binding: Binding) -> bool:
+    return not ip_address(binding.host_ip or LOOPBACK).is_loopback
+
+
+def _narrowed(
+    published: _Published, wanted: Sequence[Binding], keeps_addresses: Callable[[Binding], bool]
+) -> Sequence[Binding]:
     """Keep a project's ports on loopback unless its user has chosen otherwise, and leave out those of SCTP."""
     project = published.rights.container.extension
     if project is None:
@@ -359,7 +385,8 @@ def _narrowed(published: _Published, wanted: Sequence[Binding]) -> Sequence[Bind
         elif project.ports.uses_host_ips:
             kept.append(binding)
             risk = "outside clients appear to come from the network's gateway, which a server may trust"
-            if (note := f"is published at {address}: {risk}") not in published.notes:
+            note = f"is published at {address}: {risk}"
+            if not keeps_addresses(binding) and note not in published.notes:
                 published.notes.append(note)
         else:
             kept.append(binding._replace(host_ip=""))
