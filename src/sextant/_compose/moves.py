@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 
 from sextant._compose.errors import RefusalError
 from sextant.cluster.layout import Layout
+from sextant.foundation import _presence
 
 _FORMAT_VERSION = 1
 
@@ -32,7 +33,7 @@ class FormerService(NamedTuple):
 
 def read_former_services(project: Project) -> dict[str, FormerService]:
     file = _file(project)
-    if not file.exists():
+    if not _presence.exists(file):
         return {}
     try:
         stored = json.loads(file.read_bytes())

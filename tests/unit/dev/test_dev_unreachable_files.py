@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from sextant._project.compose_file.loading import find_compose_files, load_model
 from sextant._project.copy_back.declarations import may_be_declared_data
 from sextant._project.manifests.rendering import find_manifests
 from sextant._project.sources.boundary import Boundary
@@ -49,6 +50,22 @@ def test_only_what_is_not_there_is_missing(tmp_path, unreachable):
 def test_a_copy_of_manifests_does_not_leave_it_out(tmp_path, unreachable):
     with pytest.raises(PermissionError):
         Boundary(tmp_path).copy(unreachable.parent, tmp_path / "copy")
+
+
+@pytest.mark.parametrize("name", [".env", "compose.override.yaml"])
+def test_a_dangling_link_beside_a_compose_file_is_not_absent(tmp_path, name):
+    (tmp_path / "compose.yaml").write_text("services: {a: {image: 'x:${TAG:-latest}'}}")
+    (tmp_path / name).symlink_to("away")
+    with pytest.raises(SextantError, match="is a link to away, which does not exist"):
+        load_model(find_compose_files(tmp_path, {}), {})
+
+
+def test_an_optional_env_file_does_not_count_as_absent(tmp_path, unreachable):
+    (tmp_path / "compose.yaml").write_text(
+        f"services: {{a: {{image: x, env_file: [{{path: {unreachable}, required: false}}]}}}}"
+    )
+    with pytest.raises(SextantError, match="Permission denied"):
+        load_model([tmp_path / "compose.yaml"], {})
 
 
 def test_a_schema_does_not_count_as_absent(unreachable):

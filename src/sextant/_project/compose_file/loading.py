@@ -1,5 +1,6 @@
 """Loads a Compose project: finds its files, follows ``include`` and ``extends``, merges, and applies profiles."""
 
+import errno
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -52,7 +53,7 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
     The variable may be set in the folder's ``.env``. Unlike Compose, this does not search the parent folders.
     """
     variables, dot_env = environment, directory / ".env"
-    defaults = [directory / name for name in DEFAULT_FILES if _presence.is_file(directory / name)]
+    defaults = [directory / name for name in DEFAULT_FILES if _is_present(directory / name, "the Compose file")]
     # Projects without Compose have .env files too, in other dialects and as links to anywhere.
     if dot_env.is_file() and boundary.contains(dot_env) and os.access(dot_env, os.R_OK):
         with dot_env.open("rb") as stream:
@@ -60,7 +61,7 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
                 variables = _Loader(boundary, environment).variables([dot_env], environment)
     if names := variables.get("COMPOSE_FILE"):
         return [directory / name for name in names.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)]
-    overrides = [directory / name for name in OVERRIDE_FILES if _presence.is_file(directory / name)]
+    overrides = [directory / name for name in OVERRIDE_FILES if _is_present(directory / name, "the Compose file")]
     return [defaults[0], *overrides[:1]] if defaults else []
 
 
@@ -199,7 +200,7 @@ class _Loader:
         """Note a file as an input, and return whether it exists. Raise if it may not or cannot be read."""
         self._location(file).count(_VALUES_PER_READ)
         self._files[file] = None
-        if not os.path.isfile(file):  # noqa: PTH113 - Path.is_file raises for a name that is too long
+        if not _is_present(file, role):
             return False
         size = self._boundary.check(file, role).stat().st_size
         if size > MAX_FILE_BYTES:
@@ -350,6 +351,20 @@ class _Loader:
         for key, defaults in (("environment", values), ("labels", labels)):
             if defaults:
                 service[key] = {**defaults, **service.get(key, {})}
+
+
+def _is_present(file: Path, role: str) -> bool:
+    """Whether a file exists. Raise if it is out of reach or a dangling link, as its variables would count as unset."""
+    try:
+        is_file = _presence.is_file(file)
+        dangling = None if is_file else _presence.why_dangling(file)
+    except OSError as error:
+        if error.errno == errno.ENAMETOOLONG:
+            return False
+        raise ComposeError(with_reclaim_advice(f"{role} {file} cannot be read: {error.strerror}", file)) from error
+    if dangling:
+        raise ComposeError(f"{role} {file} cannot be read: {dangling}")
+    return is_file
 
 
 def _take_missing_env_files(services: JSONObject, locations: Mapping[str, Location]) -> dict[str, str]:

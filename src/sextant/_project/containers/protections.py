@@ -6,6 +6,7 @@ from pathlib import Path
 
 from sextant.api._claim_names import object_name
 from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONMapping
 
 _WITHOUT_SANDBOX = {
@@ -40,7 +41,7 @@ def split_security_option(text: str) -> tuple[str, str]:
 
 
 def has_apparmor() -> bool:
-    return _APPARMOR.exists() and _APPARMOR.read_bytes().startswith(b"Y")
+    return _presence.exists(_APPARMOR) and _APPARMOR.read_bytes().startswith(b"Y")
 
 
 def impossible_protections(service: JSONMapping, document: JSONMapping) -> Iterator[str]:
@@ -50,7 +51,7 @@ def impossible_protections(service: JSONMapping, document: JSONMapping) -> Itera
             yield f"{key} {service[key]}"
     for text in service.get("security_opt", ()):
         kind, value = split_security_option(text)
-        if kind == "label" and value != "disable" and _SELINUX.exists():
+        if kind == "label" and value != "disable" and _presence.exists(_SELINUX):
             yield f"security_opt {text}"
     for key in service.get("networks", ()):
         network = document["networks"][key]

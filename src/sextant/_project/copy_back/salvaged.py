@@ -51,6 +51,7 @@ from sextant.cri._salvage import (
     request_name_of,
 )
 from sextant.cri.api import RUNTIME
+from sextant.foundation import _presence
 from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
@@ -149,7 +150,7 @@ class SalvagedFiles:
             places.clear()
         await self.collect()
         for place in places:
-            if not any(place.glob(f"*/{FILES}")):
+            if not any(_presence.exists(entry / FILES) for entry in _presence.entries(place)):
                 remove_tree(place)
 
     async def _wait_for_removal(self, places: set[Path]) -> None:

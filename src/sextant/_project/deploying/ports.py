@@ -180,9 +180,12 @@ class LocalPorts:
             self.require_movable(wanted_by, f"{name} cannot be published at port {wanted}: {reason}")
             self.warnings.append(f"{name} is published at port {chosen} in place of {wanted}: {reason}")
 
+    def needs_its_port(self, obj: JSONObject) -> bool:
+        return _names_its_port(obj) and not self._any_port
+
     def require_movable(self, obj: JSONObject, problem: str) -> None:
         """Raise ``DevError`` with the ``problem`` if a Service must have the port that its Compose file names."""
-        if _names_its_port(obj) and not self._any_port:
+        if self.needs_its_port(obj):
             raise DevError(f"{problem}; {_ANY_PORT_REMEDY}")
 
     def _why_not(self, port: int, wanted_by: JSONObject) -> str:
@@ -229,9 +232,10 @@ class LocalPorts:
     def choose_declared(self, declared: int, wanted_by: JSONObject) -> int:
         """Like ``choose``, but go back to the port that a Compose file has ``declared`` once it is free.
 
-        No Service moves to the registry's port, where it could do less than on the one that it has.
+        A Service that may stay elsewhere does not move to the registry's port, where it could do less.
         """
-        if declared not in self._holders and not self._ownership.lends(_tcp_claim(declared, wanted_by)):
+        is_lent = self._ownership.lends(_tcp_claim(declared, wanted_by))
+        if declared not in self._holders and (self.needs_its_port(wanted_by) or not is_lent):
             with contextlib.suppress(PortInUseError, PublishingRefusedError):
                 return self.claim(declared, wanted_by)
         return self.choose(declared, wanted_by)
@@ -272,13 +276,13 @@ def _tcp_claim(port: int, obj: JSONObject) -> Claim:
 
 
 def _choose_borrowers(objects: Sequence[JSONObject], ports: LocalPorts) -> None:
-    """Offer the registry's port to the services of ``sextant compose`` that need neither TLS nor a registry's paths."""
+    """Offer the registry's port to the Compose services that need neither TLS nor a registry's paths."""
     is_exact = any(annotation(obj, EXACT_ANNOTATION) for obj in objects)
     registries = list(filter(_runs_registry, objects))
     for obj in filter(publishes_at_localhost, filter(_is_load_balancer, objects)):
         uses_tls = any(port.get("targetPort") in TLS_PORTS for port in obj["spec"].get("ports") or ())
         if not (uses_tls or any(_selects(obj, registry) for registry in registries)):
-            ports.allow_borrowing(obj, anew=is_exact)
+            ports.allow_borrowing(obj, anew=is_exact or ports.needs_its_port(obj))
 
 
 def _runs_registry(obj: JSONObject) -> bool:

@@ -105,7 +105,7 @@ class Boundary:
             path = pending.pop()
             if path.is_symlink() and self.check(path, "the link").is_dir() and (real := _real(path)) not in seen:
                 seen.add(real)
-                pending += real.rglob("*")
+                pending += _presence.walk(real)
 
 
 UNBOUNDED = Boundary(Path("/"))

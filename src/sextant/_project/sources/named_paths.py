@@ -11,7 +11,7 @@ from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sources.python_metadata import lines_of, text_of
 from sextant._project.sources.watching import take_snapshot
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.images.building.recipe import Recipe, read_toml
 
 KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -28,7 +28,7 @@ def check_recipe(recipe: Recipe, directory: Path, boundary: Boundary) -> None:
     for copy in recipe.files:
         boundary.check(directory / copy.source, "the recipe's source")
     if recipe.base_is_archive:
-        boundary.check_links(boundary.check(directory / recipe.base, "the recipe's base").rglob("*"))
+        boundary.check_links(_presence.walk(boundary.check(directory / recipe.base, "the recipe's base")))
     for program in recipe.host.programs if recipe.host else ():
         if "/" in program:
             boundary.check(Path(program).absolute(), "the recipe's program")
@@ -68,7 +68,7 @@ def check_chart(chart: Path, boundary: Boundary) -> None:
     """Check the symbolic links of a chart: Helm follows them, and templates can print any file of the chart."""
     boundary.check_links(chart.iterdir())
     for entry in chart_entries(chart, boundary):
-        boundary.check_links(entry.rglob("*"))
+        boundary.check_links(_presence.walk(entry))
 
 
 def chart_entries(chart: Path, boundary: Boundary) -> Iterator[Path]:

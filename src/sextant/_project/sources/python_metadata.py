@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
+from sextant.foundation import _presence
 from sextant.foundation.deferred import DeferredModule
 from sextant.images.building.recipe import read_toml
 from sextant.images.oci.documents import as_utf8
@@ -28,7 +29,7 @@ _COMMENT = re.compile(r"(^|\s)#.*")
 
 def text_of(file: Path, boundary: Boundary = UNBOUNDED) -> str:
     """Return a file's text whatever its Unicode encoding; "" if it does not exist."""
-    return as_utf8(boundary.read(file)).decode(errors="replace") if file.is_file() else ""
+    return as_utf8(boundary.read(file)).decode(errors="replace") if _presence.is_file(file) else ""
 
 
 def lines_of(value: Any) -> list[str]:

@@ -19,6 +19,7 @@ from sextant.client.kubeconfig import default_paths
 from sextant.cluster.confinement.launcher import PASSED_VARIABLES, launch_command
 from sextant.cluster.confinement.profile import grants_around, installed_paths
 from sextant.cluster.confinement.sandbox import Grant
+from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._temporary import work_directory
 from sextant.images.building._context_copy import copy_visible
@@ -85,7 +86,7 @@ class BuildSandbox(Launcher):
 
     def check_output(self, directory: Path, work: Path) -> None:
         own = Boundary.of(work)
-        for path in (directory, *(directory.rglob("*") if own.contains(directory) else ())):
+        for path in (directory, *(_presence.walk(directory) if own.contains(directory) else ())):
             if path.is_symlink() and not own.contains(path):
                 raise DevError(f"the build code of a package has left a link to {path.readlink()}, outside its sandbox")
 

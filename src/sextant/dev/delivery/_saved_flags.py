@@ -15,6 +15,7 @@ from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
 from sextant._project.trust.approval import Approver, Trust
 from sextant._project.trust.review import Concern
+from sextant.foundation import _presence
 from sextant.foundation._secrets import URL_LOGIN
 from sextant.images.building.steps import Progress
 
@@ -65,7 +66,7 @@ class SavedFlags:
             self._say(f"note: --force without --reuse-flags drops {_command_line(dropped)}")
 
     def _read(self) -> dict[str, str]:
-        if not self._file.exists():
+        if not _presence.exists(self._file):
             return {}
         self._boundary.check(self._file, "the file")
         try:

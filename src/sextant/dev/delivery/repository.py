@@ -7,6 +7,7 @@ from pathlib import Path
 
 from sextant._project.errors import DevError
 from sextant.addons.pipelines.git import GitError, parse_url
+from sextant.foundation import _presence
 from sextant.foundation.programs import find_program, run_program
 
 _NO_HOOK = ("-c", "core.fsmonitor=")
@@ -52,7 +53,7 @@ async def find_repository(directory: Path, url: str, branch: str) -> Repository:
     except GitError as problem:
         raise DevError(f"{problem}: say with --url where the cluster can fetch the repository") from problem
     listed = await git("ls-files", "-z", "--cached", "--others", "--exclude-standard", remedy="repair the checkout")
-    files = tuple(sorted(name for name in listed.split("\0") if (directory / name).is_file()))
+    files = tuple(sorted(name for name in listed.split("\0") if _presence.is_file(directory / name)))
     return Repository(url, branch, prefix.rstrip("/") or ".", directory, files)
 
 

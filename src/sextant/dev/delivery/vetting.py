@@ -19,7 +19,7 @@ from sextant.client.resources import CLUSTERROLEBINDINGS, ROLEBINDINGS, ROLES, S
 from sextant.dev.delivery.manifests import ACCOUNTS, APPLICATION, BUILD_CACHE, MOUNTS_TOKEN, PIPELINE, TRIGGERS, Flow
 from sextant.dev.delivery.repository import Repository, fetch_url
 from sextant.dev.delivery.stages import RECIPE
-from sextant.foundation import yamlio
+from sextant.foundation import _presence, yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
 
@@ -72,7 +72,7 @@ def check_kept_url(flow: Flow, directory: Path, say: Progress) -> None:
 
 def _kept_values(file: Path, task_name: str, parameter: str) -> list[str]:
     """Return the strings that a pipeline's file, if it exists, passes to a task as this parameter."""
-    if not file.exists():
+    if not _presence.exists(file):
         return []
     specs = (manifest.obj.get("spec") for manifest in parse_manifests(str(file), file.read_bytes()))
     tasks = (task for spec in specs for task in _named(spec, "tasks", task_name))
