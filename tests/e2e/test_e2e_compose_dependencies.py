@@ -93,7 +93,7 @@ def test_under_dev_a_service_is_confined_runs_once_and_needs_its_external_resour
         assert (refused.code, "found" in refused.err, compose.states()) == (1, True, {}), refused.err
     compose.define(**services)
     assert folder.dev("--once").code == 1
-    assert (compose.states()["seed"], folder.lines("rows")) == ("exited", ["Seccomp:\t2"])
+    assert (compose.states()["seed"], folder.lines("rows")) == ("exited", ["Seccomp:", "2"])
     compose.define(db=service())
     assert folder.dev("--once").code == 0
     compose("kill db")

@@ -25,12 +25,13 @@ SOURCE = Path(__file__).resolve().parents[3] / "src/sextant"
 
 
 def compose_keys() -> str:
-    by_reason: dict[str, list[str]] = {}
+    by_outcome: dict[tuple[str, str], list[str]] = {}
     for key, row in SERVICE_KEYS.items():
-        if row.ignored:
-            by_reason.setdefault(row.ignored, []).append(key)
-    rows = [(names(sorted(keys)), reason) for reason, keys in by_reason.items()]
-    return table(["Ignored with a warning", "Reason"], rows)
+        if row.ignored or row.refused:
+            outcome = "refused" if row.refused else "ignored with a warning"
+            by_outcome.setdefault((outcome, row.ignored or row.refused), []).append(key)
+    rows = [(names(sorted(keys)), *outcome) for outcome, keys in sorted(by_outcome.items())]
+    return table(["Key", "Is", "Because"], rows)
 
 
 def workload_limits() -> str:

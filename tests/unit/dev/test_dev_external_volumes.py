@@ -48,7 +48,9 @@ async def pipeline(tmp_path):
     layout = Layout(tmp_path / "data")
     cache = BuildCache(layout.build_cache, layout.runtime, Access(), print)
     target = Target(layout, SimpleNamespace(server="in-process"), "default", is_local=True)
-    async with Cluster(ClusterOptions(controllers=("pvc-protection",), scheduler=False)) as cluster:
+    async with Cluster(
+        ClusterOptions(controllers=("persistentvolumeclaim-protection-controller",), scheduler=False)
+    ) as cluster:
         await write_record(cluster.client(), Record("shop", "default", str(folder)))
         yield Pipeline(DevOptions(folder, "shop"), target, cluster.client(), cache)
 

@@ -35,7 +35,9 @@ SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: web%s}\nspec: {ports:
 
 @pytest.fixture
 async def client():
-    async with Cluster(ClusterOptions(controllers=("pvc-protection",), scheduler=False)) as cluster:
+    async with Cluster(
+        ClusterOptions(controllers=("persistentvolumeclaim-protection-controller",), scheduler=False)
+    ) as cluster:
         yield cluster.client()
 
 

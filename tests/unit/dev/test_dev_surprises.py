@@ -21,7 +21,9 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 
 @pytest.fixture
 async def client():
-    async with Cluster(ClusterOptions(controllers=("pvc-protection",), scheduler=False)) as cluster:
+    async with Cluster(
+        ClusterOptions(controllers=("persistentvolumeclaim-protection-controller",), scheduler=False)
+    ) as cluster:
         yield cluster.client()
 
 
