@@ -26,6 +26,10 @@ from tests.support.clusters import (
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.long, pytest.mark.timeout(1800)]
 NODES = ["box", "box-2", "box-3"]
+FIREWALL = """table ip filter {
+  chain INPUT { type filter hook input priority 0; policy drop; iifname != "sextant*" accept; }
+}"""
+"""It refuses what comes from pods and further nodes, unless the cluster lets it through."""
 SERVE = "trap exit TERM; mkdir -p /www; hostname > /www/index.html; httpd -f -v -p 80 -h /www & wait"
 WEB = f"""
 apiVersion: v1
@@ -130,6 +134,7 @@ def agent(machine, name):
 def test_three_nodes_on_one_machine(machine_and_lan, tmp_path):
     machine, lan = machine_and_lan
     kubectl = Kubectl(machine, "default")
+    assert machine.run(["nft", "-f", "-"], stdin=FIREWALL).code == 0
     flags = ("--only", "node,registry", "--node-name", "box", "--publish", "192.0.2.1")
     succeed(machine, "up", "--detach", *flags, "--nodes", "3")
     assert kubectl.path("nodes", "{.items[*].metadata.name}").split() == NODES
@@ -218,7 +223,8 @@ def check_down_and_up(machine, kubectl):
         assert any(Path(name).match("nodes/2/node/volumes/*/catalog") for name in backup.getnames())
     succeed(machine, "down")
     assert [link["ifname"] for link in json.loads(shell(machine, "ip -json link"))] == ["lo", "eth0"]
-    assert shell(machine, "nft list tables") == ""
+    assert shell(machine, "nft list tables") == "table ip filter\n"
+    assert shell(machine, "nft list ruleset").count("sextant") == FIREWALL.count("sextant")
     assert str(machine.data_dir) not in Path("/proc/self/mountinfo").read_text()
     succeed(machine, "up", "--detach")
     assert "ready" in succeed(machine, "status")
