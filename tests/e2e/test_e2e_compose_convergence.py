@@ -207,7 +207,7 @@ def test_an_edited_hook_does_not_run_with_its_containers_approval(compose):
     compose.define(web=service(**keys))
     compose("--yes up -d")
     compose.define(web=service(**keys, pre_stop=[{"command": "touch /tmp/edited"}]))
-    assert "ignoring pre_stop" in compose("--strict restart").err
+    assert "ignoring pre_stop" in compose("restart").err
     assert [name[:8] for name in compose("exec web ls /tmp").lines] == ["approved"] * 2
 
 
@@ -330,22 +330,22 @@ def test_both_forms_mount_the_volume_of_a_docker_client(compose, is_external):
     name, engine = f"{compose.name}_made", engine_of(compose)
     engine.post("/volumes/create", body={"Name": name})
     compose.define(top={"volumes": {"data": {"name": name, "external": is_external}}}, db=service(volumes=["data:/v"]))
-    assert f"{name} of a Docker client" in compose("--strict up -d", code=1).err
-    assert f"{name} of a Docker client" in compose("up -d").err
+    assert f"{name} of a Docker client" in compose("up -d", code=1).err
+    assert f"{name} of a Docker client" in compose("--yes up -d").err
     compose("exec db touch /v/container")
-    assert f"{name} of a Docker client" in dev(compose, "--once --strict", code=1).err
-    dev(compose, "--once")
+    assert f"{name} of a Docker client" in dev(compose, "--once", code=1).err
+    dev(compose, "--once --yes")
     compose("exec db touch /v/workload")
     with pytest.raises(EngineError, match="volume is in use"):
         engine.delete(f"/volumes/{name}")
     dev(compose, "--delete --volumes --yes")
-    assert compose("run --rm db ls /v").lines == ["container", "workload"]
+    assert compose("--yes run --rm db ls /v").lines == ["container", "workload"]
     compose("down -v")
     until(lambda: not objects(compose, "pods"), 60)
     engine.delete(f"/volumes/{name}")
     engine.post("/volumes/create", body={"Name": name})
     until(lambda: not listed(compose, "pvc", "-A", f"--field-selector=metadata.name={compose.name}-made"), 60)
-    dev(compose, "--once")
+    dev(compose, "--once --yes")
     assert compose("exec db ls /v").lines == []
 
 
@@ -357,7 +357,7 @@ def test_another_projects_volume_needs_an_approval_under_any_name(compose, tmp_p
         other("create")
         for name in (f"{other.name}_data", f"{other.name}-data"):
             compose.define(top={"volumes": {name: {"external": True}}}, db=service(volumes=[f"{name}:/v"]))
-            assert f"{name} of {other.name}" in compose("--strict create", code=1).err
+            assert f"{name} of {other.name}" in compose("create", code=1).err
         other("down -v")
 
 

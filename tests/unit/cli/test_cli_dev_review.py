@@ -97,14 +97,18 @@ def test_without_a_terminal_a_binding_needs_yes_and_ends_with_the_project(projec
     assert (f"deleted clusterrolebinding/{project.name}" in deleted.err, project.is_bound()) == (True, False)
 
 
-def test_somebody_elses_secret_is_neither_overwritten_nor_deleted_until_it_is_adopted(project):
+def test_somebody_elses_secret_is_neither_overwritten_nor_deleted_until_it_is_adopted(project, tmp_path):
     other = f"{project.name}-billing"
-    project.kube("create", "namespace", other)
-    project.kube("create", "secret", "generic", "db", "-n", other, "--from-literal=password=only-copy")
+    (tmp_path / "namespace.json").write_text(json.dumps(obj("v1", "Namespace", other)))
+    project.kube("apply", "-f", tmp_path / "namespace.json")
+    (tmp_path / "db.json").write_text(
+        json.dumps(obj("v1", "Secret", "db", other, stringData={"password": "only-copy"}))
+    )
+    project.kube("apply", "-f", tmp_path / "db.json")
 
     def password():
-        found = project.kube("get", "secret", "db", "-n", other, "-o", "jsonpath={.data.password}")
-        return base64.b64decode(found.out) if found.code == 0 else None
+        found = project.kube("get", "secret", "db", "-n", other, "-o", "json")
+        return base64.b64decode(json.loads(found.out)["data"]["password"]) if found.code == 0 else None
 
     project.write(obj("v1", "ConfigMap", "a"), obj("v1", "Secret", "db", other, stringData={"password": "changeme"}))
     refused = project.dev("--once", "--yes")

@@ -334,8 +334,8 @@ class Ports:
         written = binding.host_ports.start or binding.port
         usual = written + PRIVILEGED_PORT_OFFSET * (written < FIRST_UNPRIVILEGED_PORT)
         port = project.ports.former.get(f"{written}/{binding.protocol}", usual)
-        if port == binding.host_ports.start and main.binding.host_ip in ("", LOOPBACK, EVERY_ADDRESS):
-            return None  # it has that port, or its holder may only be restarting
+        if port == binding.host_ports.start:
+            return None  # it has that port at the address that it asks for, or its holder may only be restarting
         others = (one for one in self._store.all() if one.extension and one.extension.service != project.service)
         siblings = (one for one in others if one.extension and one.extension.project == project.project)
         if any(port in wanted.host_ports for one in siblings for wanted in bindings(one.host_config)):
