@@ -1,5 +1,8 @@
 """What the pages show is what one sees."""
 
+import re
+from dataclasses import replace
+
 import pytest
 
 from tests.support.demos import demos, missing_for, normal
@@ -75,6 +78,8 @@ SUPERSEDED_LINES = {
     "spec.containers[db].resources.requests.memory: 1Gi -> 2Gi",
 }
 SHOWN_RELEASES = ["last"]
+NEEDS_CONSENT = re.compile(r"^sextant (snapshot restore|snapshot delete|changes --purge) (?!-y )")
+"""The upgrade notes tell scripts to add ``-y`` to these."""
 
 
 @long_test
@@ -91,7 +96,9 @@ def test_no_demonstration_of_a_release_is_left_out(release, release_tree):
 @pytest.mark.parametrize("release", SHOWN_RELEASES)
 def test_what_a_release_showed_still_happens(name, release, release_tree, demo_shell):
     tree = release_tree(release)
-    demo = {one.page: one for one in demos(tree)}.get(name)
+    if demo := {one.page: one for one in demos(tree)}.get(name):
+        steps = (replace(step, command=NEEDS_CONSENT.sub(r"\g<0>-y ", step.command)) for step in demo.steps)
+        demo = replace(demo, steps=tuple(steps))
     if demo is None or demo in demos():
         pytest.skip("today's page is new or shows the same, and is run")
     if reason := missing_for(demo):
