@@ -69,7 +69,7 @@ def ruleset(
     ours = f'"{BRIDGES}"'
     gateways = _set(pool.bridge_address.ip for network in networks for pool in network.pools)
     internal = [network.bridge for network in networks if network.is_internal]
-    public_accepts = [f"iifname != {_OF_THE_CLUSTER} {_is_translated_to(port)} accept" for port in public]
+    from_outside = [f"iifname != {_OF_THE_CLUSTER} {_is_translated_to(port)}" for port in public]
     chains = {
         **_cluster_chains(pods, internal),
         "closed_ranges": [
@@ -113,14 +113,14 @@ def ruleset(
             f"oifname != {ours} accept",
             "ct state established,related accept",
             f"iifname {ours} ct status dnat ct original ip daddr {gateways} accept",
-            *public_accepts,
+            *(f"{match} {ADMIT} accept" for match in from_outside),  # the mark lets them pass network policies
             "jump from_cluster",
             "drop",
         ],
         "postrouting": [
             "type nat hook postrouting priority 100",
             *([f'oifname "{pods.bridge}" accept'] if pods else []),
-            *(f"fib saddr type != local {rule}" for rule in public_accepts),
+            *(f"fib saddr type != local {match} accept" for match in from_outside),
             f"oifname {ours} ct status dnat masquerade",  # or the reply could take a way that does not translate it
             *(f"ip saddr {_subnets(one)} oifname != {ours} masquerade" for one in networks if one.is_masqueraded),
         ],

@@ -15,6 +15,7 @@ from ipaddress import IPv4Network, collapse_addresses
 from sextant.api._docker_networks import BRIDGES
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.foundation._firewall_mark import MARK
 from sextant.foundation.jsonio import JSONObject
 from sextant.node._flows.drops import recording_rule, set_declaration
 from sextant.node.pod.actions import FINAL_PHASES
@@ -122,6 +123,7 @@ def ruleset(
         chains[f"{way}_forward"] = [
             "type filter hook forward priority 10",
             f'iifname "{BRIDGES}" oifname "{BRIDGES}" accept',  # between its containers, Docker's networks decide
+            f'oifname "{BRIDGES}" ct status dnat meta mark and {MARK:#x} != 0 accept',  # a published port's client
             f"goto {way}_all",
         ]
         if gateway:
