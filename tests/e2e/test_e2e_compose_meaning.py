@@ -73,7 +73,7 @@ services:
     <<: *base
     command: [nc, -ll, -p, "3306", -e, sh, -c, "echo connected >>/out/connections; echo hello"]
     ports: ["5306:3306"]
-    ulimits: {{nofile: {{soft: 321, hard: 654}}, core: 0, memlock: -1}}
+    ulimits: {{nofile: {{soft: 321, hard: 654}}, core: 0}}
   my_names:
     image: tools
     user: root

@@ -228,13 +228,14 @@ def test_a_program_beside_the_services_reaches_them_at_localhost(project):
 def test_a_row_in_postgresql_survives_a_restart_a_redeployment_and_down(project):
     """PostgreSQL is this machine's. Its data directory is only a VOLUME of the image."""
     libraries = [path for path in ("/usr", "/lib", "/lib64") if Path(path).exists()]
-    allowed = [word for path in libraries for word in ("--allow-path", path)]
+    allowed = ["--yes", *(word for path in libraries for word in ("--allow-path", path))]
     start = f"[ -f PG_VERSION ] || {POSTGRES}/initdb -U postgres .; exec {POSTGRES}/postgres -D . -h '*' -k /tmp"
     compose = f"""\
 services:
   db:
     build: .
     user: nobody
+    restart: always
     working_dir: /data
     command: [sh, -ec, "{start}"]
     environment: [VERSION=1]

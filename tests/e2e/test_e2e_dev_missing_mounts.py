@@ -10,7 +10,7 @@ pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
 COMPOSE = f"""\
 services:
-  db: {{image: {IMAGE}, init: true, command: [sleep, inf], volumes: ['../outside:/data:ro']}}
+  db: {{image: {IMAGE}, init: true, command: [sleep, inf], volumes: []}}
   web: {{image: {IMAGE}, init: true, command: [sleep, inf]}}
 """
 CONSOLE = "http://127.0.0.1:5093"
@@ -25,7 +25,7 @@ def cluster(tmp_path):
 def test_the_console_refuses_a_service_without_its_mount_until_it_is_deployed_again(cluster):
     project = Folder(cluster, "shop", {"compose.yaml": COMPOSE})
     assert project.dev("--once", "--no-instrument").code == 0
-    project.edit("compose.yaml", ":ro", ":rw")  # 0.3.0 made the same workload of this file
+    project.edit("compose.yaml", "[]", "[../outside:/data]")  # 0.3.0 made the same workload of this file
     jar = str(cluster.root / "cookies")
 
     def post(path, *flags):

@@ -112,9 +112,9 @@ def test_an_edit_of_the_file_is_listed_as_a_change(cluster, tmp_path):
     until(lambda: "sextant-service.web" not in sextant(project, "get", "configmaps", "-n", "edited").out, 60)
 
 
-def test_a_device_that_up_has_left_out(cluster, tmp_path):
+def test_a_file_of_the_system_that_up_has_left_out(cluster, tmp_path):
     project = Compose(cluster, tmp_path / "lost")
-    project.define(web=service("cat /dev/absent0", devices=["/dev/absent0:/dev/absent0"]))
+    project.define(web=service("cat /opt/zone0", volumes=["/etc/localtime:/opt/zone0:ro"]))
     project("up -d")
     until(lambda: causes(project) == {"web": "compose-left-out"}, 120)
 

@@ -198,6 +198,9 @@ def observe(host: Host, folder: Path, seed: int) -> tuple[dict, dict, str]:
                 seen["address of a local client"] = host.client_seen("", "127.0.0.1", port)
             inspected = comparison.observe(host.engine, folder, seed, is_docker=host.is_docker)
             del inspected[f"container /{container}"]  # its image has what the build step reached
+            for one in inspected.values():
+                if isinstance(one, dict) and one.get("HostConfig", {}).get("NetworkMode") == "host":
+                    one["inside"] |= {"addresses": [], "links": []}  # other projects have theirs on the host too
     finally:
         seen["exit code of down"] = host.compose(folder, "down", "--volumes", "--timeout=1", "--rmi=local").code
     return seen, inspected, started.err
