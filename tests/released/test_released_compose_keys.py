@@ -58,4 +58,8 @@ def test_workloads_have_the_pods_of_the_last_release(outputs):
         pod["spec"].setdefault("securityContext", {}).pop("seccompProfile", None)
         for key in ("sextant.dev/restart", "sextant.dev/stays-completed"):
             pod["metadata"].setdefault("annotations", {}).pop(key, None)
+    for pods in (present, released):  # another cluster refuses a secret with an owner, which used to lose its mode
+        for name in (name for name in pods if name.startswith("remote")):
+            for volume in pods[name]["spec"].get("volumes", ()):
+                volume.get("secret", {}).pop("defaultMode", None)
     assert present == released

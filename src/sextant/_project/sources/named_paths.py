@@ -28,7 +28,7 @@ def check_recipe(recipe: Recipe, directory: Path, boundary: Boundary) -> None:
     for copy in recipe.files:
         boundary.check(directory / copy.source, "the recipe's source")
     if recipe.base_is_archive:
-        boundary.check_links(_presence.walk(boundary.check(directory / recipe.base, "the recipe's base")))
+        boundary.check_links(_below(boundary.check(directory / recipe.base, "the recipe's base")))
     for program in recipe.host.programs if recipe.host else ():
         if "/" in program:
             boundary.check(Path(program).absolute(), "the recipe's program")
@@ -68,7 +68,7 @@ def check_chart(chart: Path, boundary: Boundary) -> None:
     """Check the symbolic links of a chart: Helm follows them, and templates can print any file of the chart."""
     boundary.check_links(chart.iterdir())
     for entry in chart_entries(chart, boundary):
-        boundary.check_links(_presence.walk(entry))
+        boundary.check_links(_below(entry))
 
 
 def chart_entries(chart: Path, boundary: Boundary) -> Iterator[Path]:
@@ -107,3 +107,9 @@ def _kustomization_roots(file: Path) -> Iterator[str]:
         for key, entries in document.items():
             if str(key).casefold() in _KUSTOMIZATION_ROOTS and isinstance(entries, list):  # Go ignores a key's case
                 yield from map(str, entries)
+
+
+def _below(path: Path) -> Iterator[Path]:
+    """Yield everything below ``path``, which may be a file or absent. A folder that cannot be listed is an error."""
+    if _presence.is_dir(path):
+        yield from _presence.walk(path)

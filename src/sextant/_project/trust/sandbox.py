@@ -86,7 +86,10 @@ class BuildSandbox(Launcher):
 
     def check_output(self, directory: Path, work: Path) -> None:
         own = Boundary.of(work)
-        for path in (directory, *(_presence.walk(directory) if own.contains(directory) else ())):
+        for path in (
+            directory,
+            *(_presence.walk(directory) if own.contains(directory) and _presence.is_dir(directory) else ()),
+        ):
             if path.is_symlink() and not own.contains(path):
                 raise DevError(f"the build code of a package has left a link to {path.readlink()}, outside its sandbox")
 
