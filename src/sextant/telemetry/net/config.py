@@ -342,6 +342,5 @@ class GRPCClientConfig(ClientConfig, frozen=True):
         scheme, _, place = self.endpoint.rpartition("://")
         if scheme not in ("", "http", "dns", "passthrough"):
             return self.endpoint
-        wants_plain = self.tls.insecure or (scheme == "http" and self.tls == ClientTLSConfig())
-        is_plain = wants_plain and not (self.tls.ca_file or self.tls.ca_pem)
+        is_plain = self.tls.insecure and not (self.tls.ca_file or self.tls.ca_pem)
         return f"{'http' if is_plain else 'https'}://{place.lstrip('/')}"

@@ -86,6 +86,8 @@ async def test_certificates_are_read_again(tmp_path: Path) -> None:
     ("endpoint", "tls", "target"),
     [
         ("a:1", {}, "https://a:1"),
+        ("http://a:1", {}, "https://a:1"),
+        ("http://a:1", {"insecure": True}, "http://a:1"),
         ("passthrough:///a:1", {"insecure": True}, "http://a:1"),
         ("dns:///a:1", {"insecure": True, "ca_file": "ca.pem"}, "https://a:1"),
         ("http://a:1", {"insecure_skip_verify": True}, "https://a:1"),
