@@ -41,3 +41,10 @@ def test_a_busy_project_does_not_push_out_the_runs_of_another():
         kept("blog-2", 8, generateName="blog-"),
     ]
     assert [found["metadata"]["name"] for found in prunable(runs, 0, 10_000)] == ["busy-1", "bundle-1", "blog-1"]
+
+
+def test_a_run_with_a_claim_is_pruned_only_if_that_is_asked_for():
+    workspaces = {"spec": {"workspaces": [{"name": "data", "volumeClaimTemplate": {}}]}}
+    runs = [run("data", 1) | workspaces, run("old", 2), run("new", 3)]
+    runs += [run(name, ended, annotations={KEEP: "1"}) | workspaces for name, ended in (("asked", 4), ("last", 5))]
+    assert [found["metadata"]["name"] for found in prunable(runs, 1, 10_000)] == ["old", "asked"]

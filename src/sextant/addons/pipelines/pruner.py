@@ -27,14 +27,15 @@ def prunable(runs: Iterable[JSONObject], keep: int, now: float, max_age: float =
     """Return the finished runs to delete: all but the newest ``keep`` in each namespace, and those past ``max_age``.
 
     A ``keep`` of 0 is no limit. Runs with the annotation ``KEEP`` are counted by their pipeline or task instead. Runs
-    that have an owner, or whose provenance may not be signed yet, are never returned.
+    that have an owner, or whose provenance may not be signed yet, are never returned. ``keep`` does not count the runs
+    that have claims of their own, whose data would go with them.
     """
     finished: dict[tuple[str, str, int], list[tuple[float, JSONObject]]] = defaultdict(list)
     for run in runs:
         if is_done(run) and not run["metadata"].get("ownerReferences") and "deletionTimestamp" not in run["metadata"]:
             ended = run["status"].get("completionTime") or run["metadata"]["creationTimestamp"]
             own = own_limit(run)
-            group = (_series_of(run), own) if own is not None else ("", keep)
+            group = (_series_of(run), own) if own is not None else ("", 0 if _has_claims(run) else keep)
             finished[run["metadata"]["namespace"], *group].append((parse_rfc3339(ended), run))
     return [
         run
@@ -42,6 +43,10 @@ def prunable(runs: Iterable[JSONObject], keep: int, now: float, max_age: float =
         for position, (ended, run) in enumerate(sorted(group, key=lambda entry: entry[0]))
         if now - ended > PATIENCE_SECONDS and (0 < limit < len(group) - position or now - ended > max_age)
     ]
+
+
+def _has_claims(run: JSONObject) -> bool:
+    return any("volumeClaimTemplate" in workspace for workspace in (run.get("spec") or {}).get("workspaces") or ())
 
 
 def _series_of(run: JSONObject) -> str:
