@@ -1,6 +1,7 @@
 """Quota evaluators: pure functions that compute an object's ResourceQuota usage."""
 
 import math
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,12 +17,18 @@ _PLAIN_COUNTS = frozenset(
 )
 _COMPUTE = ("cpu", "memory", "ephemeral-storage")
 _ONE = Quantity.of(1)
+DEVICE_CLAIMS = ("resource.k8s.io", "resourceclaims")
+_DEVICES_SUFFIX = ".deviceclass.resource.k8s.io/devices"
+_MOST_DEVICES = 32
+"""What a request for all devices of a class counts as: the most that one claim can get."""
 _FINISHED = frozenset({"Failed", "Succeeded"})
 
 
 def usage_of(group: str, plural: str, obj: Mapping[str, Any], now: float = -math.inf) -> ResourceList:
     """Return an object's quota usage. A pod that has ended or expired by ``now`` counts only as an object."""
     used: ResourceList = {f"count/{plural}.{group}" if group else f"count/{plural}": _ONE}
+    if (group, plural) == DEVICE_CLAIMS:
+        return used | _device_usage(obj.get("spec") or {})
     if group:
         return used
     if plural == "pods":
@@ -53,6 +60,8 @@ def counted_kind(name: str) -> tuple[str, str] | None:
         return group, plural
     if name in _PLAIN_COUNTS:
         return "", name
+    if name.endswith(_DEVICES_SUFFIX):
+        return DEVICE_CLAIMS
     if name == "requests.storage" or ".storageclass.storage.k8s.io/" in name:
         return "", "persistentvolumeclaims"
     if name.startswith("services."):
@@ -178,3 +187,15 @@ def _claim_usage(claim: Mapping[str, Any]) -> ResourceList:
         used[f"{name}.storageclass.storage.k8s.io/requests.storage"] = quantity
         used[f"{name}.storageclass.storage.k8s.io/persistentvolumeclaims"] = _ONE
     return used
+
+
+def _device_usage(spec: Mapping[str, Any]) -> ResourceList:
+    """Return a ResourceClaim's devices by class. Of a request's alternatives, the largest of each class counts."""
+    total: Counter[str] = Counter()
+    for request in (spec.get("devices") or {}).get("requests") or ():
+        largest: Counter[str] = Counter()
+        for choice in request.get("firstAvailable") or filter(None, [request.get("exactly")]):
+            count = _MOST_DEVICES if choice.get("allocationMode") == "All" else choice.get("count") or 1
+            largest |= Counter({choice.get("deviceClassName", ""): count})
+        total += largest
+    return {f"{name}{_DEVICES_SUFFIX}": Quantity.of(count) for name, count in total.items()}

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from sextant.api.podresources import ResourceList, parse_list
-from sextant.api.usage import counted_kind, in_scope, scopes_of, usage_expiry, usage_of
+from sextant.api.usage import DEVICE_CLAIMS, counted_kind, in_scope, scopes_of, usage_expiry, usage_of
 from sextant.apimachinery.meta import deletion_timestamp, key_of, uid
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.controller.runner import Result, Runner
@@ -137,7 +137,7 @@ class ResourceQuotaController:
     async def _counted(self, kind: Kind, namespace: str) -> ResourceList:
         """Ask the API server how many objects of ``kind``, a (group, plural) pair, a namespace has.
 
-        Returns the count as quota usage, which is empty if the resource is unknown.
+        Returns their quota usage, which is empty if the resource is unknown. Only ResourceClaims have to be read.
         """
         group, plural = kind
         name = f"{plural}.{group}" if group else plural
@@ -145,6 +145,12 @@ class ResourceQuotaController:
             found = await self._discovery.resource_for(name)
         except UnknownResourceError:
             return {}
+        if kind == DEVICE_CLAIMS:
+            total: ResourceList = {}
+            for claim in (await self._client.list(found.type, namespace))["items"]:
+                for resource, amount in usage_of(*kind, claim).items():
+                    total[resource] = total.get(resource, _ZERO) + amount
+            return total
         page = await self._client.list(found.type, namespace, limit=1)
         number = Quantity.of(len(page.get("items") or ()) + (page["metadata"].get("remainingItemCount") or 0))
         return {f"count/{name}": number, plural: number}

@@ -5,6 +5,10 @@ import asyncio
 import pytest
 
 from sextant.api.usage import counted_kind, usage_of
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import RESOURCEQUOTAS, ResourceType
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.waits import becomes
 
 NAMESPACE = "/api/v1/namespaces/default"
 CLAIMS = "persistentvolumeclaims"
@@ -124,3 +128,30 @@ def test_a_claim_may_name_its_class_in_an_annotation():
     assert "gold.storageclass.storage.k8s.io/requests.storage" in usage_of(
         "", CLAIMS, {"metadata": metadata, "spec": claim()}
     )
+
+
+async def test_a_quota_on_a_device_class_holds():
+    def devices(name, *requests):
+        numbered = [{"name": f"r{number}", **request} for number, request in enumerate(requests)]
+        return {"metadata": {"name": name}, "spec": {"devices": {"requests": numbered}}}
+
+    def gpus(**amount):
+        return {"deviceClassName": "gpu.example.com", **amount}
+
+    key = "gpu.example.com.deviceclass.resource.k8s.io/devices"
+    either = {"firstAvailable": [gpus(name="two", count=2), gpus(name="one")]}
+    claims = ResourceType("resource.k8s.io", "v1", "resourceclaims", "ResourceClaim")
+    async with Cluster(ClusterOptions(("resourcequota-controller",), scheduler=False)) as cluster:
+        client = cluster.client()
+
+        async def used():
+            return ((await client.get(RESOURCEQUOTAS, "q", "default")).get("status") or {}).get("used", {}).get(key)
+
+        await client.create(claims, devices("before", {"exactly": gpus()}), "default")
+        await client.create(RESOURCEQUOTAS, {"metadata": {"name": "q"}, "spec": {"hard": {key: "3"}}}, "default")
+        await becomes(used, "1")
+        with pytest.raises(StatusError, match="exceeded quota"):
+            await client.create(claims, devices("all", {"exactly": gpus(allocationMode="All")}), "default")
+        await client.create(claims, devices("either", either), "default")
+        with pytest.raises(StatusError, match="exceeded quota"):
+            await client.create(claims, devices("more", {"exactly": gpus()}), "default")
