@@ -73,3 +73,17 @@ def test_a_name_keeps_the_default_backend_that_its_namespace_protects():
     refusal, _open, default = routes_of("shop.localhost", ingress("blue/shop", "shop.test", prefix="/public"), rest)
     assert refusal["direct_response"]["status"] == 400
     assert "192.0.2.0" in str(default)
+
+
+@pytest.mark.parametrize("name", ["adm.localhost", "adm.blue.localhost"])
+@pytest.mark.parametrize(
+    ("key", "rule", "served"),
+    [
+        ("istio-system/deny", "{to: [{operation: {hosts: [Admin.example, 'admin.example:*']}}]}", set()),
+        ("blue/deny", "{when: [{key: 'request.headers[host]', values: ['*.example']}]}", set()),
+        ("istio-system/deny", "{to: [{operation: {hosts: [other.example], paths: [/a]}}]}", {"blue"}),
+    ],
+)
+def test_a_name_does_not_lead_around_a_policy_on_the_host(name, key, rule, served):
+    policy = obj("AuthorizationPolicy", f"action: DENY, rules: [{rule}]", key)
+    assert namespaces_behind(name, policy, ingress("blue/adm", "admin.example")) == served

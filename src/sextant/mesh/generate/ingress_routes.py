@@ -21,6 +21,7 @@ from sextant.mesh.generate.schema import HeaderMatcher, RegexMatchAndSubstitute,
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH, RouteContext, route_action, takes_everything
 from sextant.mesh.model._forwarders import forwarders, forwarding_nodes
 from sextant.mesh.model._host_owners import host_owner
+from sextant.mesh.model._host_policies import has_host_policy
 from sextant.mesh.model._ingress_protection import has_protected_paths, path_problem, protects
 from sextant.mesh.model._path_matching import literal_match
 from sextant.mesh.model._path_spellings import narrowed
@@ -159,6 +160,7 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
     one goes to the rules that name it as their host, else to the oldest Ingress of that name. Both include the paths
     and the default backend that the namespace's other Ingresses protect on that host, or they would lead around them.
     Other machines are refused, since these names escape the redirects and policies of the Ingress's own hosts.
+    Everybody is refused if an AuthorizationPolicy goes by that host.
     """
     short: dict[str, list[Route]] = {}
     qualified: dict[str, list[Route]] = {}
@@ -178,7 +180,9 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
         by_name = {one.name: one for one in (config, *protected.get((first_host, config.namespace), ()), *defaults)}
         serving = sorted(by_name.values(), key=lambda ingress: ingress.seniority)
         routes = ingress_routes(context, serving, is_alias=True).get(first_host, [])
-        if clients := localhost_clients(context.world):
+        if first_host != "*" and has_host_policy(context.world, config.namespace, first_host):
+            routes = [_alias_refusal(first_host)]
+        elif clients := localhost_clients(context.world):
             refused = _refused_peers(context, serving)
             routes = [ingress_filters.only_for(route, clients, refused) for route in routes]
         if (host := f"{config.name}.localhost") not in hosts:
@@ -188,6 +192,11 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
             routes = ingress_routes(context, own).get(host, [])
         qualified[host] = routes
     return short | qualified
+
+
+def _alias_refusal(host: str) -> Route:
+    text = f"an AuthorizationPolicy protects the host {host}, and this name would escape it: use that host\n"
+    return {"match": EVERY_PATH, "direct_response": {"status": 403, "body": {"inline_string": text}}}
 
 
 def qualified_host(ingress: Config) -> str:
