@@ -94,7 +94,12 @@ def shop(tmp_path_factory):
                 service("db", ports=[ports[0], {"name": "echo", "port": 7000}]),
                 service("direct", selector={"app": "db"}, clusterIP="None", ports=[{"port": 8080}]),
                 service("far", ports=ports),
-                policy("no-egress", "blocked", policyTypes=["Egress"]),
+                policy(
+                    "no-egress",
+                    "blocked",
+                    policyTypes=["Egress"],
+                    egress=[{"ports": [{"port": 53, "protocol": "UDP"}]}],
+                ),
                 policy("far-ingress", "far", ingress=[{"ports": [{"port": 8081}]}]),
             )
             pool = workload("pool", "until nc db 7000 -e sleep 9999; do sleep 1; done 2>/dev/null")

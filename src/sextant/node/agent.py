@@ -122,8 +122,9 @@ class NodeAgent:
         )
         self._drivers = CSIDrivers(client, config.name, self._host_paths.translate)
         model_server = config.network.gateway if config.has_model_server else ""
+        dns = config.network.gateway if config.network.has_dns else ""
         self._policies = PolicyEnforcer(
-            client, config.name, config.network.bridge, model_server, records_drops=config.records_flows
+            client, config.name, config.network.bridge, model_server, records_drops=config.records_flows, dns=dns
         )
         self._flows = FlowRecorder(self._cri, client.clock, self._dns_settings, self._policies.drops)
         self._port_guard = PortGuard(

@@ -166,3 +166,29 @@ def test_network_policies_apply_to_the_model_server(namespace, spec, is_allowed)
         assert reaches(node, GATEWAY, 8008)
         run(node, "nft -f -", policyrules.ruleset([policy], cluster, "n", "pods0"))
         assert reaches(pod, GATEWAY, 8008), "without a model server, it is a port like any other"
+
+
+KUBE_DNS = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}
+
+
+@pytest.mark.parametrize(
+    ("namespace", "spec", "is_allowed"),
+    [
+        ("shop", {"policyTypes": ["Egress"]}, False),
+        ("shop", {"egress": [{"to": [{"podSelector": {}}]}]}, False),
+        ("shop", {"egress": [{"to": [KUBE_DNS], "ports": [{"port": 53, "protocol": "UDP"}]}]}, False),
+        ("shop", {"egress": [{"to": [KUBE_DNS], "ports": [{"port": "dns-tcp"}]}]}, True),
+        ("shop", {"egress": [{"to": [KUBE_DNS]}]}, True),
+        ("shop", {"egress": [{"ports": [{"port": 53}]}]}, True),
+        ("kube-system", {"policyTypes": ["Ingress"]}, True),
+    ],
+)
+def test_egress_rules_apply_to_lookups_over_tcp(namespace, spec, is_allowed):
+    with network_namespace() as node, network_namespace() as pod:
+        cable(node, pod, "pods0", "172.20.0")
+        caller = policyrules.PolicyPod(IPv4Network("172.20.0.2"), "shop", "n", {}, {})
+        cluster = policyrules.Cluster([caller], {"shop": {}, "kube-system": {}})
+        policy = {"metadata": {"namespace": namespace}, "spec": spec}
+        run(node, "nft -f -", policyrules.ruleset([policy], cluster, "n", "pods0", GATEWAY, dns=GATEWAY))
+        assert reaches(pod, GATEWAY, 53) == is_allowed
+        assert not reaches(pod, GATEWAY, 8008), "no rule allows the model server, which has the same address"

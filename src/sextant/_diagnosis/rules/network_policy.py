@@ -232,7 +232,7 @@ def _check_egress(snapshot: Snapshot, call: Call) -> Iterator[Finding]:
     failure = network_failure(snapshot, call.pod, call.host, LOOKUP_FAILURE)
     is_named = not call.host.rpartition(".")[2].isdecimal() and call.host != "localhost"
     is_missing = call.service and snapshot.lacks("Service", call.service.namespace, call.service.name)
-    # A DNS server on the node itself, as opposed to one in pods, is exempt from policies.
+    # A DNS server on the node itself, as opposed to one in pods, may be exempt from policies.
     is_evident = (failure and not is_missing) or (dns and selector_of(dns) and not call.is_tentative)
     leaving = [rule for rule in rules if not rule.get("to") or any(set(peer) != {"podSelector"} for peer in rule["to"])]
     is_closed = is_named and is_evident and not any(opens(rule, dns_pod, dns_port, "UDP") for rule in leaving)

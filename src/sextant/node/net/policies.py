@@ -43,14 +43,25 @@ class _UnfilteredBridgeError(OSError):
 
 
 class PolicyEnforcer:
-    """The NetworkPolicy controller of one node, inactive until started. ``gateway`` is its model server's address."""
+    """The NetworkPolicy controller of one node, inactive until started.
+
+    ``gateway`` and ``dns`` are the addresses of the node's model server and of its DNS server, if it has them.
+    """
 
     def __init__(
-        self, client: RestClient, node_name: str, bridge: str, gateway: str = "", *, records_drops: bool = False
+        self,
+        client: RestClient,
+        node_name: str,
+        bridge: str,
+        gateway: str = "",
+        *,
+        records_drops: bool = False,
+        dns: str = "",
     ) -> None:
         self._records_drops = records_drops
         self._drops = PolicyDrops(TABLE.partition(" ")[2])
         self._gateway = gateway
+        self._dns = dns
         self._seal = TableSeal(TABLE)
         self._failure = ""
         self._node_name = node_name
@@ -174,7 +185,7 @@ class PolicyEnforcer:
         if not policies:
             return REMOVAL
         cluster = await self._cluster()
-        return ruleset(policies, cluster, self._node_name, self._bridge, self._gateway, records_drops)
+        return ruleset(policies, cluster, self._node_name, self._bridge, self._gateway, records_drops, self._dns)
 
     async def _cluster(self) -> Cluster:
         for kind in (PODS, NAMESPACES):

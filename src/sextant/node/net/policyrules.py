@@ -4,7 +4,7 @@ A selected pod has a chain per direction that drops whatever no policy allows. R
 its own node, are always allowed. The rules see Service addresses after DNAT.
 
 The bundled model server is a process of the node, but serves users' data. So policies see its ports as a pod in
-kube-system that has the bridge address.
+kube-system that has the bridge address. Egress rules see cluster DNS likewise, since a lookup can carry data out.
 """
 
 import contextlib
@@ -18,6 +18,7 @@ from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.foundation._firewall_mark import MARK
 from sextant.foundation.jsonio import JSONObject
 from sextant.node._flows.drops import recording_rule, set_declaration
+from sextant.node.dns.forward import DNS_PORT
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.spec import every_container
 
@@ -25,6 +26,8 @@ TABLE = "inet sextant_policies"
 REMOVAL = f"table {TABLE}\ndelete table {TABLE}\n"
 _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
 _MODEL_SERVER_LABELS = {"k8s-app": "inference"}
+_DNS_LABELS = {"k8s-app": "kube-dns"}
+_DNS_PORT_NAMES = {"UDP": "dns", "TCP": "dns-tcp"}
 _MODEL_SERVER_PORTS = "{ 8008, 8033 }"
 # By direction: the selected pod's address in a packet, the peer's, and the key of the peers in a rule.
 _SIDES = {"Egress": ("saddr", "daddr", "to"), "Ingress": ("daddr", "saddr", "from")}
@@ -79,12 +82,13 @@ def ruleset(
     bridge: str,
     gateway: str = "",
     records_drops: bool = False,
+    dns: str = "",
 ) -> str:
     """Compile NetworkPolicies to an ``nft -f`` script that atomically replaces the policy table.
 
     ``node`` is this node's name, ``bridge`` its pod bridge and ``gateway`` the address of that if the machine has a
     model server. If no policy selects a pod of this node, the script removes the table. With ``records_drops``,
-    each pod has sets of what was dropped.
+    each pod has sets of what was dropped. ``dns`` is the address at which the node serves cluster DNS, if it does.
     """
     if gateway:
         model_server = PolicyPod(IPv4Network(gateway), "kube-system", node, _MODEL_SERVER_LABELS, {})
@@ -102,6 +106,8 @@ def ruleset(
                 for peers in _peers(rule, way, cluster, home)
                 for ports in _ports(rule, own if way == "Ingress" else cluster.members)
             ]
+            if dns and way == "Egress":
+                chains[f"{way}_policy_{number}"] += _lookup_rules(spec, home, dns, cluster)
             for member in own:
                 jumps[way].setdefault(member.address, []).append(f"jump {way}_policy_{number}")
     if not chains:
@@ -126,13 +132,36 @@ def ruleset(
             f'oifname "{BRIDGES}" ct status dnat meta mark and {MARK:#x} != 0 accept',  # a published port's client
             f"goto {way}_all",
         ]
-        if gateway:
-            chains[f"{way}_input"] = [
-                "type filter hook input priority 10",
-                f'iifname != "lo" tcp dport {_MODEL_SERVER_PORTS} goto {way}_all',
-            ]
+        judged = [f"tcp dport {_MODEL_SERVER_PORTS}"] if gateway else []
+        if dns and way == "Egress":
+            judged.append(f"ip daddr {dns} meta l4proto {{ tcp, udp }} th dport {DNS_PORT}")
+        if judged:
+            ports = [f'iifname != "lo" {match} goto {way}_all' for match in judged]
+            chains[f"{way}_input"] = ["type filter hook input priority 10", *ports]
     body = "".join("\n  ".join([f" chain {name} {{", *rules]) + "\n }\n" for name, rules in chains.items())
     return f"{REMOVAL}table {TABLE} {{\n{sets}{body}}}\n"
+
+
+def _lookup_rules(spec: JSONObject, home: str, address: str, cluster: Cluster) -> Iterator[str]:
+    """Yield the rules that admit the DNS lookups which a policy would allow to a pod of CoreDNS."""
+    server = PolicyPod(IPv4Network(address), "kube-system", "", _DNS_LABELS, {})
+    only_server = replace(cluster, members=[server])
+    for rule in spec.get("egress") or ():
+        selectors = [peer for peer in rule.get("to") or () if not peer.get("ipBlock")]
+        if rule.get("to") and not any(only_server.selected(peer, home) for peer in selectors):
+            continue
+        for protocol in _DNS_PORT_NAMES:
+            if not rule.get("ports") or any(_is_dns_port(entry, protocol) for entry in rule["ports"]):
+                yield f"ip daddr {address} {_PROTOCOLS[protocol]} dport {DNS_PORT} accept"
+
+
+def _is_dns_port(entry: JSONObject, protocol: str) -> bool:
+    port = entry.get("port")
+    if (entry.get("protocol") or "TCP") != protocol:
+        return False
+    if isinstance(port, int):
+        return port <= DNS_PORT <= int(entry.get("endPort") or port)
+    return port in (None, _DNS_PORT_NAMES[protocol])
 
 
 def _peers(rule: JSONObject, way: str, cluster: Cluster, home: str) -> Iterator[str]:
