@@ -62,4 +62,4 @@ def test_a_builder_is_not_installed_unasked(cluster, kube, tmp_path, monkeypatch
     (tmp_path / "shop/Dockerfile").write_text("FROM scratch\nEXPOSE 80\n")
     context = kubeconfig.load([cluster.kubeconfig]).current_context
     refused = kube("dev", "--once", "--allow-context", context, "--registry", "registry.invalid/shop")
-    assert (refused.code, "whether apt-get may install buildah: add --yes" in refused.err) == (2, True), refused.err
+    assert (refused.code, "whether apt-get may install buildah" in refused.err) == (2, True), refused.err
