@@ -94,7 +94,7 @@ def damaged(root):
     """Return a cluster that has changed since its snapshot "good", with its state then and now."""
     saved = state(layout := cluster(root))
     save_snapshot(layout, "good")
-    (fill(layout, "damaged").root / "encryption.yaml").write_text("new")
+    (fill(layout, "damaged").root / "scheduler.yaml").write_text("new")
     return layout, saved, state(layout)
 
 

@@ -131,9 +131,12 @@ class EncryptionConfig(ConfigFile):
 
     def ciphers_of(self, group: str, plural: str) -> list[Cipher]:
         """Return a resource's ciphers, or none if it is not configured. The first encrypts; all may decrypt."""
+        return [cipher for provider in self.providers_of(group, plural) for cipher in provider.ciphers()]
+
+    def providers_of(self, group: str, plural: str) -> list[_Provider]:
         for names in ({f"{plural}.{group}", f"{plural}.{group}".rstrip(".")}, {f"*.{group}"}, {"*.*"}):
             if entries := [resource for resource in self.resources if not names.isdisjoint(resource.resources)]:
-                return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
+                return [provider for entry in entries for provider in entry.providers]
         return []
 
 

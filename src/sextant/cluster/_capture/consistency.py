@@ -14,9 +14,9 @@ def warn_of_inconsistent(volumes: list[str]) -> None:
         report_warning(f"{volume} was written to from outside its pods: its saved files may not fit together")
 
 
-def warn_of_omitted(omitted: Iterable[str]) -> None:
+def warn_of_omitted(omitted: Iterable[str], subject: str = "the backup") -> None:
     for what in omitted:
-        report_warning(f"the backup lacks {what}")
+        report_warning(f"{subject} lacks {what}")
 
 
 def note_inconsistent(layout: Layout, volumes: list[str], lacking: Iterable[str] = ()) -> None:

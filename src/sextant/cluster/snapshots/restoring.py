@@ -25,7 +25,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import require_cluster_directory, surplus_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
-from sextant.cluster.snapshots import _volumes, catalog, exchange, history, pods, revisions
+from sextant.cluster.snapshots import _protections, _volumes, catalog, exchange, history, pods, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.supervision import archives, backups, node_setup, pausing
 from sextant.cluster.supervision.archives import Manifest
@@ -186,9 +186,10 @@ def _prepare(
     """Copy the snapshot beside what it replaces. Return that plan, the saved store, and the place for the new one."""
     plan = exchange.Exchange(layout.root)
     (plan.scratch / _PODS_RUN).touch()
+    protections = _protections.keep(plan, layout, source)
     for name in filterfalse(archives.IN_VOLUMES.match, _paths(layout, source, manifest)):
         path, saved = layout.root / name, source.root / name
-        if name in (*_OF_THE_MACHINE, "store", archives.SETTINGS) or _is_same_file(path, saved):
+        if name in (*_OF_THE_MACHINE, *protections, "store", archives.SETTINGS) or _is_same_file(path, saved):
             continue
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
             report_warning(f"{path} is a link or a mount point, so it stays as it is, and in effect")

@@ -7,7 +7,9 @@ from pathlib import Path
 import msgspec
 
 from sextant.cluster._capture import procedure
+from sextant.cluster._capture.consistency import warn_of_omitted
 from sextant.cluster._capture.copying import require_room
+from sextant.cluster._capture.left_out_volumes import left_out_volumes
 from sextant.cluster._capture.sinks import DirectorySink
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -58,11 +60,13 @@ def save_snapshot(layout: Layout, name: str, *, contents: Contents = Contents.AL
         )
         floor = catalog.eviction_floor(layout, target)
         require_room(target, 2 * _store_bytes(layout), floor)  # a running store is fetched, and then unpacked
-        states = _capture_into(layout, target, catalog.paths_of(layout, manifest), floor, is_running=is_running)
+        outcome = _capture_into(layout, target, catalog.paths_of(layout, manifest), floor, is_running=is_running)
         for record in (target / archives.IMAGE_RECORDS).glob("*"):
             if not (layout.root / archives.IMAGE_RECORDS / record.name).exists():  # its blobs may have gone too
                 record.unlink()
-        catalog.write_manifest(target, msgspec.structs.replace(manifest, containers=states))
+        catalog.write_manifest(target, msgspec.structs.replace(manifest, containers=outcome.containers))
+    if is_whole:
+        warn_of_omitted(left_out_volumes(layout, outcome.needs.volumes, outcome.volumes), "the snapshot")
     return directory
 
 
@@ -96,8 +100,8 @@ def _store_bytes(layout: Layout) -> int:
     return sum(entry.status.st_blocks * 512 for directory in directories for entry in walk(directory))
 
 
-def _capture_into(layout: Layout, target: Path, paths: list[str], floor: int, *, is_running: bool) -> dict[str, str]:
-    """Copy the store and ``paths`` as of one moment, and return the containers' states then."""
+def _capture_into(layout: Layout, target: Path, paths: list[str], floor: int, *, is_running: bool) -> procedure.Outcome:
+    """Copy the store and ``paths`` as of one moment."""
     scratch = target / procedure.STAGING
     scratch.mkdir()
     steady_store = partial(backups.steady_store, layout, is_running=is_running)
@@ -107,4 +111,4 @@ def _capture_into(layout: Layout, target: Path, paths: list[str], floor: int, *,
         volume = layout.root / outcome.inconsistent[0]
         raise SnapshotError(f"{volume} kept changing while its pods were frozen: stop the program that writes there")
     remove_tree(scratch)
-    return outcome.containers
+    return outcome

@@ -1,0 +1,62 @@
+"""The settings files that protect a cluster, which a restore does not take back.
+
+Only a data directory without a cluster gets the snapshot's. Encryption stays on, and gains the keys that the saved
+objects need.
+"""
+
+import filecmp
+from pathlib import Path
+
+from sextant.apiserver.persistence.ciphers import read_encryption_config
+from sextant.cluster._keys.encryption import able_to_read
+from sextant.cluster._keys.essentials import ENCRYPTION
+from sextant.cluster.layout import Layout
+from sextant.cluster.snapshots.catalog import SnapshotError
+from sextant.cluster.snapshots.exchange import Exchange
+from sextant.foundation import _presence
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.config import ConfigError
+from sextant.foundation.files import write_atomic
+from sextant.store.disk.wal import holds_store
+
+_RESTRICTING = ("admission.yaml", "audit-policy.yaml", ENCRYPTION)
+"""A cluster that lacks one of these gets the snapshot's."""
+_PERMITTING = ("authentication.yaml", "confinement.yaml", "history.yaml")
+"""These can admit users, lift limits or delete the history, so their absence stays too."""
+
+
+def keep(plan: Exchange, layout: Layout, source: Layout) -> list[str]:
+    """Return the names of the files that must not be taken from the snapshot. Warn of those that differ there."""
+    has_cluster = _presence.exists(layout.cluster_file) or holds_store(layout.store)
+    kept = [
+        name
+        for name in (*_RESTRICTING, *_PERMITTING)
+        if _presence.has_settings(layout.root / name) or (has_cluster and name in _PERMITTING)
+    ]
+    for name in kept:
+        present, saved = layout.root / name, source.root / name
+        if _is_unchanged(present, saved):
+            continue
+        if name == ENCRYPTION:
+            _add_saved_keys(plan, present, saved)
+        elif _presence.exists(saved):
+            report_warning(f"{name} protects the cluster, so it is not restored: the snapshot's is {saved}")
+        else:
+            report_warning(f"{name} protects the cluster, so it stays, although the snapshot has none")
+    return kept
+
+
+def _is_unchanged(present: Path, saved: Path) -> bool:
+    existing = list(filter(_presence.exists, (present, saved)))
+    return not existing or (existing == [present, saved] and filecmp.cmp(present, saved, shallow=False))
+
+
+def _add_saved_keys(plan: Exchange, present: Path, saved: Path) -> None:
+    try:
+        earlier = read_encryption_config(saved) if _presence.exists(saved) else None
+        extended = able_to_read(read_encryption_config(present), earlier)
+    except ConfigError as error:
+        raise SnapshotError(f"{error}: to restore the snapshot's encryption instead, move {present} away") from error
+    if extended:
+        write_atomic(plan.add(ENCRYPTION), extended, mode=0o600)
+        report_warning(f"{ENCRYPTION} keeps its keys, and gets the providers that read the snapshot's objects")
