@@ -61,6 +61,7 @@ def test_backups_and_snapshots_have_a_volumes_files(docker, name, tmp_path):
         assert result.code == 0, result
 
     docker.run("echo before > /data/saved", **binds(f"{name}:/data"))
+    (docker.cluster.data_dir / "not-backed-up.yaml").write_text("paths: [/]")  # the folders of other tests
     sextant("backup", str(tmp_path / "backup.tar.gz"))
     with tarfile.open(tmp_path / "backup.tar.gz") as archive:
         assert [archive.extractfile(one).read() for one in archive if one.name.endswith("/saved")] == [b"before\n"]

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from sextant._docker.errors import DockerError, InvalidParameterError
-from sextant.api._containers import ENGINE_NAMESPACE
+from sextant.api._containers import ENGINE_NAMESPACE, RECORD_LABEL
 from sextant.apimachinery.status import suppress_status
 from sextant.client.resources import NAMESPACES, SECRETS, ResourceType
 from sextant.client.rest import RestClient, Selection
@@ -19,7 +19,6 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
 NAMESPACE = ENGINE_NAMESPACE
-KIND_LABEL = "sextant.dev/docker-record"
 _RECORD_TYPE = "sextant.dev/docker-record.v1"
 _MAX_RECORD_BYTES = 1 << 20
 
@@ -54,7 +53,7 @@ class Records(Generic[Record]):
     async def load(self) -> list[Record]:
         """Return all records. An unreadable one is an error, since its files would otherwise count as unused."""
         records = []
-        selection = Selection(labels=f"{KIND_LABEL}={self._kind}")
+        selection = Selection(labels=f"{RECORD_LABEL}={self._kind}")
         async for page in self._client.list_pages(SECRETS, NAMESPACE, selection=selection):
             for secret in page["items"]:
                 name = secret["metadata"]["name"]
@@ -74,7 +73,7 @@ class Records(Generic[Record]):
             if len(encoded) > _MAX_RECORD_BYTES:
                 raise InvalidParameterError(f"the settings of a {self._kind} may have 1 MiB in all")
             secret = {
-                "metadata": {"name": name, "namespace": NAMESPACE, "labels": {KIND_LABEL: self._kind}},
+                "metadata": {"name": name, "namespace": NAMESPACE, "labels": {RECORD_LABEL: self._kind}},
                 "type": _RECORD_TYPE,
                 "data": {"record": base64.b64encode(encoded).decode()},
             }

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from sextant._docker.objects import KIND_LABEL, NAMESPACE
+from sextant._docker.objects import NAMESPACE
+from sextant.api._containers import RECORD_LABEL
 from sextant.client.resources import SECRETS
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
@@ -91,7 +92,7 @@ class EngineServer:
         has_work = any(self._directory.glob("containers/*")) or any(self._directory.glob("buildkit-*/run"))
         if not has_work:  # a restored backup has only the containers' records
             async with self._connect() as client:
-                selection = Selection(labels=f"{KIND_LABEL}=container")
+                selection = Selection(labels=f"{RECORD_LABEL}=container")
                 records = await client.list(SECRETS, NAMESPACE, selection=selection)
             if not records["items"]:
                 return

@@ -5,12 +5,13 @@ placeholder: a pod without a node. So has any other container whose start has fa
 The engine keeps one annotation of these pods current, and takes requests by another.
 """
 
+import base64
 from typing import Literal
 
 import msgspec
 
 from sextant.api.docker_annotations import annotation
-from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 ENGINE_NAMESPACE = "sextant-docker"
 """That of the engine's records, and of the pods and claims that belong to no project."""
@@ -18,6 +19,8 @@ SCHEDULER = "sextant-docker"
 """The ``schedulerName`` of the engine's pods. It cannot change, and such a pod starts only with the engine's hooks."""
 CONTAINER_LABEL = "sextant.dev/docker-container"
 """Its value is the container's short ID."""
+RECORD_LABEL = "sextant.dev/docker-record"
+"""On a Secret of the engine: the kind of its record, such as ``container``."""
 STATE_ANNOTATION = "sextant.dev/container-state.v1"
 REQUEST_ANNOTATION = "sextant.dev/container-request.v1"
 DROPPED_ANNOTATION = "sextant.dev/dropped.v1"
@@ -109,6 +112,14 @@ class Dropped(msgspec.Struct, frozen=True):
 
 def is_engine_pod(pod: JSONMapping) -> bool:
     return (pod.get("spec") or {}).get("schedulerName") == SCHEDULER
+
+
+def record_in(secret: JSONMapping) -> JSONObject:
+    """Return the engine's record in a Secret; nothing if it has none, or a damaged one, which the engine reports."""
+    try:
+        return msgspec.json.decode(base64.b64decode((secret.get("data") or {}).get("record") or ""), type=dict)
+    except ValueError, msgspec.DecodeError:
+        return {}
 
 
 def is_facade(obj: JSONMapping) -> bool:

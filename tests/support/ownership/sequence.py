@@ -308,6 +308,8 @@ class Sequence:
 
     def _backup(self) -> None:
         saved = self._saved(str(self.machine.root / f"step-{len(self.taken)}.tar.gz"))
+        accepted = self.machine.outside(self.machine.data_dir / "not-backed-up.yaml")
+        accepted.write_text(f"paths: [{self.machine.project / 'bound'}]")
         self.machine.succeed("backup", saved.name)
         self.backups.append(saved)
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import ConflictError, DockerError, NotFoundError, UnavailableError
 from sextant._docker.model.extension import VolumeExtension
-from sextant._docker.objects import KIND_LABEL, NAMESPACE, create_object
+from sextant._docker.objects import NAMESPACE, create_object
 from sextant._docker.volumes.volume import Volume
-from sextant.api._containers import is_engine_pod
+from sextant.api._containers import RECORD_LABEL, is_engine_pod
 from sextant.api._projects import EXTERNAL_ANNOTATION, FIELD_MANAGER, PROJECT_LABEL
 from sextant.api._workloads.templates import template_of
 from sextant.api.docker_annotations import ENGINE_VOLUME, SAME_VOLUME, TWIN_OF, annotation
@@ -62,7 +62,7 @@ class Claims:
 
     async def names(self) -> dict[str, str]:
         """Return the volumes' names by their claims in the engine's namespace, except those being deleted."""
-        selection = Selection(labels=f"{KIND_LABEL}=volume")
+        selection = Selection(labels=f"{RECORD_LABEL}=volume")
         return {
             meta.name(claim): annotation(claim, ENGINE_VOLUME)
             async for page in self._client.list_pages(PERSISTENTVOLUMECLAIMS, NAMESPACE, selection=selection)
@@ -75,7 +75,7 @@ class Claims:
         metadata = {
             "name": name,
             "namespace": NAMESPACE,
-            "labels": {KIND_LABEL: "volume"},
+            "labels": {RECORD_LABEL: "volume"},
             "annotations": {ENGINE_VOLUME: volume_name},
         }
         spec = _SPEC | {"storageClassName": "", "volumeName": name}

@@ -6,6 +6,7 @@ from pathlib import PurePosixPath
 import orjson
 
 from sextant.apimachinery import meta
+from sextant.cluster._capture.accepted_omissions import accepted_paths, is_within
 from sextant.cluster._keys.encrypted_objects import decrypted
 from sextant.cluster.layout import Layout
 from sextant.foundation.jsonio import JSONObject
@@ -21,6 +22,7 @@ _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")
 def left_out_volumes(layout: Layout, stored: list[KeyValue], saved: Iterable[str]) -> list[str]:
     """Describe each of the ``stored`` PersistentVolumes that may hold data, and is none of the ``saved`` folders."""
     names = {PurePosixPath(folder).name for folder in saved}
+    accepted = accepted_paths(layout) if stored else []
     found = []
     for pair in sorted(stored, key=lambda pair: pair.key):
         name = pair.key.removeprefix(VOLUME_KEYS).decode(errors="replace")
@@ -30,7 +32,8 @@ def left_out_volumes(layout: Layout, stored: list[KeyValue], saved: Iterable[str
             if name not in names:
                 found.append(f"the volume {name}, whose object cannot be read")
             continue
-        if _may_hold_data(volume) and not (name in names and _is_provisioned(volume)):
+        is_saved = name in names and _is_provisioned(volume)
+        if _may_hold_data(volume) and not is_saved and not _is_accepted(volume, accepted):
             claim = volume["spec"]["claimRef"]
             found.append(
                 f"the volume {name} of the claim {claim.get('namespace')}/{claim.get('name')} ({_place(volume)})"
@@ -40,6 +43,14 @@ def left_out_volumes(layout: Layout, stored: list[KeyValue], saved: Iterable[str
 
 def _is_provisioned(volume: JSONObject) -> bool:
     return meta.annotations(volume).get(_PROVISIONED_BY) == _PROVISIONER
+
+
+def _is_accepted(volume: JSONObject, accepted: list[str]) -> bool:
+    spec = volume["spec"]
+    if export := spec.get("nfs"):
+        return is_within(f"{export['server']}:{export['path']}", accepted)
+    folder = spec.get("hostPath") or spec.get("local")
+    return folder is not None and is_within(folder["path"], accepted)
 
 
 def _may_hold_data(volume: JSONObject) -> bool:

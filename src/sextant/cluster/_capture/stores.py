@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 
 from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._capture.left_out_folders import WRITER_KEYS
 from sextant.cluster._capture.left_out_volumes import VOLUME_KEYS
 from sextant.cluster._keys.encrypted_objects import encrypted_among
 from sextant.store.disk.segment import OLDER_STORE
@@ -24,6 +25,8 @@ class Needs:
 
     encrypted: list[KeyValue] = field(default_factory=list)
     volumes: list[KeyValue] = field(default_factory=list)
+    writers: list[KeyValue] = field(default_factory=list)
+    """The pods, workloads and records of Docker's engine, which may keep data in host folders."""
 
 
 def is_read_at_start(name: str) -> bool:
@@ -39,7 +42,9 @@ def require_sound(copy: Path, subject: str) -> Needs:
     try:
         with contextlib.closing(FileLog(copy, FileOptions(allow_network_file_system=True))) as log:
             pairs = boot(log, HistoryLimits())[0].current.values()
-            return Needs(encrypted_among(pairs), [pair for pair in pairs if pair.key.startswith(VOLUME_KEYS)])
+            volumes = [pair for pair in pairs if pair.key.startswith(VOLUME_KEYS)]
+            writers = [pair for pair in pairs if pair.key.startswith(WRITER_KEYS)]
+            return Needs(encrypted_among(pairs), volumes, writers)
     except DiskFullError as error:
         raise BackupError(f"{subject} cannot be checked: {error}") from error
     except StoreError as error:

@@ -19,6 +19,7 @@ from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.files import fsync_dir
 
 ENCRYPTION = "encryption.yaml"
+NOT_BACKED_UP = "not-backed-up.yaml"
 _ROTATION_JOURNAL = "pki/installing.json"
 
 
@@ -79,7 +80,7 @@ ESSENTIALS = (
     Essential("the saved flags of 'up'", ("run/cluster.json",), ("outbound.json",), is_required=False),
 )
 CONSULTED = frozenset(
-    {ENCRYPTION, *(name for one in ESSENTIALS for name in (*one.files, *one.witnesses, *one.journals))}
+    {ENCRYPTION, NOT_BACKED_UP, *(name for one in ESSENTIALS for name in (*one.files, *one.witnesses, *one.journals))}
 )
 """All files that the checks look at."""
 

@@ -18,6 +18,7 @@ from sextant.apiserver.pki._rotation import fingerprints, load_record
 from sextant.cluster._capture.copying import copy_tree, make_durable
 from sextant.cluster._capture.disks import DiskWatch, require_mounted
 from sextant.cluster._capture.revocations import carry_removals
+from sextant.cluster._keys.essentials import NOT_BACKED_UP
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.member import member_file
@@ -40,7 +41,7 @@ from sextant.store.errors import CorruptLogError
 from sextant.store.migration_marker import migrated_to
 from sextant.store.recovery import Booted
 
-_OF_THE_MACHINE = ("kubeconfig", "backup.yaml", "outbound.json")
+_OF_THE_MACHINE = ("kubeconfig", "backup.yaml", NOT_BACKED_UP, "outbound.json")
 """The paths that stay: a colleague's snapshot must not redirect this machine's backups or traffic."""
 _USER_FOLDERS = ("manifests", "images", "certs.d", "node/seccomp")
 """The folders that stay if they are links or mount points: they may be a Git checkout, or shared with others."""

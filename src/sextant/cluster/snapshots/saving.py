@@ -9,7 +9,6 @@ import msgspec
 from sextant.cluster._capture import procedure
 from sextant.cluster._capture.consistency import warn_of_omitted
 from sextant.cluster._capture.copying import require_room
-from sextant.cluster._capture.left_out_volumes import left_out_volumes
 from sextant.cluster._capture.sinks import DirectorySink
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -66,7 +65,7 @@ def save_snapshot(layout: Layout, name: str, *, contents: Contents = Contents.AL
                 record.unlink()
         catalog.write_manifest(target, msgspec.structs.replace(manifest, containers=outcome.containers))
     if is_whole:
-        warn_of_omitted(left_out_volumes(layout, outcome.needs.volumes, outcome.volumes), "the snapshot")
+        warn_of_omitted(backups.left_out_data(layout, outcome), "the snapshot")
     return directory
 
 

@@ -26,14 +26,15 @@ from sextant.cluster._capture.copying import SPARE_BYTES
 from sextant.cluster._capture.disks import DiskWatch, require_present, require_targets, volume_places
 from sextant.cluster._capture.extracting import drop_linked_volumes, require_no_data_at, require_room_for
 from sextant.cluster._capture.index import Index
+from sextant.cluster._capture.left_out_folders import left_out_folders
 from sextant.cluster._capture.left_out_volumes import left_out_volumes
 from sextant.cluster._capture.links import unsaved_targets
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
 from sextant.cluster._capture.named_files import named_files
-from sextant.cluster._capture.procedure import STAGING, Request, capture
+from sextant.cluster._capture.procedure import STAGING, Outcome, Request, capture
 from sextant.cluster._capture.sinks import ArchiveSink
 from sextant.cluster._keys.encrypted_objects import lacking_keys, missing_configuration
-from sextant.cluster._keys.essentials import ENCRYPTION, losses
+from sextant.cluster._keys.essentials import ENCRYPTION, NOT_BACKED_UP, losses
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.alertmanager import LAST_VALID
 from sextant.cluster.defaults.config_files import relocate_telemetry
@@ -83,6 +84,7 @@ _SETTINGS = (
     "runtime.toml",
     "kubelet.yaml",
     "backup.yaml",
+    NOT_BACKED_UP,
     "outbound.json",
     "certs.d",
     LOGINS,
@@ -222,15 +224,25 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> list[st
         if outcome.needs.encrypted and not _presence.has_settings(layout.root / ENCRYPTION):
             raise BackupError(missing_configuration(layout))
         lacking = lacking_keys(layout, outcome.needs.encrypted)
-        volumes = left_out_volumes(layout, outcome.needs.volumes, outcome.volumes)
+        volumes = left_out_data(layout, outcome)
         tar.index = Index(outcome.has_objects, outcome.volumes, outcome.inconsistent, outcome.withdrawn)
         tar.index.omitted = [*omitted, *volumes, *lacking]
     warn_of_losses(layout)
     warn_of_omitted([*volumes, *lacking])
+    if volumes:
+        report_progress(
+            f"to accept that a path is not backed up, list it under 'paths' in {layout.root / NOT_BACKED_UP}"
+        )
     warn_of_inconsistent(outcome.inconsistent)
     note_inconsistent(layout, outcome.inconsistent, lacking)
     note_omitted(layout, [*omitted, *volumes])
     return [*tar.index.omitted, *map(str, losses(layout))]
+
+
+def left_out_data(layout: Layout, outcome: Outcome) -> list[str]:
+    """Describe the volumes and host folders that the captured objects use, and that the capture lacks."""
+    volumes = left_out_volumes(layout, outcome.needs.volumes, outcome.volumes)
+    return [*volumes, *left_out_folders(layout, outcome.needs.writers)]
 
 
 def _destination_of(layout: Layout, file: IO[bytes]) -> os.stat_result | None:
