@@ -170,3 +170,38 @@ def test_a_signal_leaves_nothing(account, number, moment):
     else:
         assert (process.returncode, account.leftovers()) == (130, [])
     assert "Traceback" not in err
+
+
+def test_a_host_path_reaches_only_the_named_files_of_the_machine(account):
+    for name in ("mine", "named"):
+        (account.folder / name).mkdir(mode=0o777)
+        (account.folder / name).chmod(0o777)
+        (account.folder / name / "file").write_text(name)
+    (account.folder / "wipe.yaml").write_text(f"""
+apiVersion: v1
+kind: Pod
+metadata: {{name: wipe}}
+spec:
+  restartPolicy: Never
+  volumes:
+    - {{name: mine, hostPath: {{path: {account.folder}/mine}}}}
+    - {{name: named, hostPath: {{path: {account.folder}/named}}}}
+    - {{name: logs, hostPath: {{path: /var/log}}}}
+  containers:
+    - name: wipe
+      image: {IMAGE}
+      command: [sh, -ec, "rm -f /mine/* /named/*; touch /mine/new /named/new; ls /logs/pods | grep -c wipe"]
+      volumeMounts:
+        - {{name: mine, mountPath: /mine}}
+        - {{name: named, mountPath: /named}}
+        - {{name: logs, mountPath: /logs, readOnly: true}}
+""")
+    script = "kubectl wait --for=jsonpath={.status.phase}=Succeeded pod/wipe --timeout=90s >&2; kubectl logs wipe"
+    with account.running("--image hello.tar -f wipe.yaml --host-path named", script) as process:
+        out, err = process.communicate(timeout=300)
+    assert (process.returncode, out) == (0, "1\n"), err
+    assert [[path.name for path in (account.folder / name).iterdir()] for name in ("mine", "named")] == [
+        ["file"],
+        ["new"],
+    ]
+    assert account.leftovers() == []

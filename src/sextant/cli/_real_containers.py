@@ -1,5 +1,6 @@
 """``sextant test --containers`` and ``--docker``: their flags, and those that they refuse."""
 
+import os
 from pathlib import Path
 
 import click
@@ -8,7 +9,7 @@ from click.core import ParameterSource
 from sextant.cli._linux_only import require_linux
 
 _APPLICABLE = frozenset(
-    {"containers", "docker", "images", "nodes", "files", "report", "kubernetes_version", "system_pods"}
+    {"containers", "docker", "images", "host_paths", "nodes", "files", "report", "kubernetes_version", "system_pods"}
 )
 
 
@@ -19,6 +20,11 @@ def _archives(_ctx: click.Context, _param: click.Parameter, paths: tuple[Path, .
                 f"{path} is not a regular file; inside the command, 'sextant image load -' reads a pipe"
             )
     return tuple(path.resolve() for path in paths)
+
+
+def _absolute(_ctx: click.Context, _param: click.Parameter, paths: tuple[str, ...]) -> tuple[Path, ...]:
+    """Keep links, since manifests name the paths as the user does."""
+    return tuple(Path(os.path.normpath(Path(path).absolute())) for path in paths)
 
 
 containers_option = click.option("--containers", is_flag=True, help="Run real containers, as kind does. Needs Linux.")
@@ -34,6 +40,15 @@ image_option = click.option(
     callback=_archives,
     help="With --containers or --docker, load this OCI or docker-save archive first; repeatable.",
 )
+host_path_option = click.option(
+    "--host-path",
+    "host_paths",
+    multiple=True,
+    metavar="PATH",
+    type=click.Path(exists=True),
+    callback=_absolute,
+    help="With --containers or --docker, let pods' hostPath volumes reach this path of the machine; repeatable.",
+)
 
 
 def check_container_flags(ctx: click.Context) -> None:
@@ -41,6 +56,8 @@ def check_container_flags(ctx: click.Context) -> None:
     if not (ctx.params["containers"] or ctx.params["docker"]):
         if ctx.params["images"]:
             raise click.UsageError("--image needs --containers")
+        if ctx.params["host_paths"]:
+            raise click.UsageError("--host-path needs --containers")
         return
     mode = "--docker" if ctx.params["docker"] else "--containers"
     require_linux(mode)

@@ -67,6 +67,7 @@ from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.services.healthcheck import HealthCheckServers
 from sextant.node.usage.storage import VolumeStatsCache
 from sextant.node.usage.summary import StatsProvider
+from sextant.node.volumes._private_root import PrivateRoot
 from sextant.node.volumes._provisioned import ProvisionedVolumes
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.daemon_state import DaemonState
@@ -116,7 +117,9 @@ class NodeAgent:
         """The UIDs of the deleted pods whose logs are in their grace period."""
         self._informers = InformerFactory(client)
         self._mine = Selection(fields=f"spec.nodeName={config.name}")
-        self._host_paths = HostPaths(config.data_dir, config.log_root, config.cni_directories, config.paths_of_host)
+        self._host_paths = HostPaths(
+            config.data_dir, config.log_root, config.cni_directories, config.paths_of_host, _private_root(config)
+        )
         self._devices = DeviceManager(
             config.data_dir / "device-plugins", self._is_active, self._status_changed, self._host_paths.translate
         )
@@ -496,6 +499,10 @@ class NodeAgent:
 
 
 def _daemon_state(config: NodeConfig) -> DaemonState | None:
-    """Return the DaemonSets' own directories on a further node, or on one whose starter has made room for them."""
-    root = config.data_dir / "daemon-state"
-    return DaemonState(root) if config.machine_network or root.is_dir() else None
+    """Return the DaemonSets' own directories on a further node."""
+    return DaemonState(config.data_dir / "daemon-state") if config.machine_network else None
+
+
+def _private_root(config: NodeConfig) -> PrivateRoot | None:
+    cluster = config.throw_away_cluster
+    return PrivateRoot(config.data_dir / "host-root", cluster, config.named_host_paths) if cluster else None

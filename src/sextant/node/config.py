@@ -60,6 +60,10 @@ class NodeConfig:
     """How long the logs of a deleted pod stay, so that a collector that polls for files finds them."""
     paths_of_host: tuple[Path, ...] = ()
     """The kubelet's standard paths at which pods get the host's directory, not the node's."""
+    throw_away_cluster: Path | None = None
+    """The directory of the node's cluster, if that is deleted afterwards. Host paths then lead into the node's."""
+    named_host_paths: tuple[Path, ...] = ()
+    """The paths that stay the machine's in such a cluster."""
     has_model_server: bool = True
     """Whether the machine may run the model server, whose ports network policies then cover."""
     records_flows: bool = False

@@ -70,7 +70,7 @@ async def container_session(options: SessionOptions, report: Path | None) -> Asy
         environment = command_environment(directory, kubeconfig)
         _expose_images(layout, environment)
         own_images = [write_placeholder_image(directory)] if options.system_pods else []
-        cluster = stack.enter_context(launched(layout, _flags_of_up(options), environment))
+        cluster = stack.enter_context(launched(layout, _flags_of_up(options), environment, options.host_paths))
         if report:
             stack.callback(_copy_logs, layout, report)
         server = await stack.enter_async_context(cluster.serving())

@@ -31,5 +31,7 @@ class SessionOptions:
     containers: bool = False
     """Whether the session is one of ``sextant test --containers``, which first loads the archives ``images``."""
     images: Sequence[Path] = ()
+    host_paths: Sequence[Path] = ()
+    """With ``containers``, the machine's paths that a ``hostPath`` reaches."""
     docker: bool = False
     """Whether, with ``containers``, the command's Docker clients are set to the cluster's engine."""

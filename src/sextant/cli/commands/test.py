@@ -14,7 +14,13 @@ from sextant.cli._conventions.groups import Group
 from sextant.cli._conventions.spellings import RespelledOption
 from sextant.cli._kubernetes_version import kubernetes_version_option
 from sextant.cli._local_programs import local_exec_option, local_option, with_programs
-from sextant.cli._real_containers import check_container_flags, containers_option, docker_option, image_option
+from sextant.cli._real_containers import (
+    check_container_flags,
+    containers_option,
+    docker_option,
+    host_path_option,
+    image_option,
+)
 from sextant.cli.commands import test_explore
 from sextant.cli.durations import AGE
 from sextant.foundation import exit_codes
@@ -60,6 +66,7 @@ class _CommandOrVerb(Group):
 @containers_option
 @docker_option
 @image_option
+@host_path_option
 @click.option(
     "--api-only",
     is_flag=True,
@@ -143,6 +150,7 @@ def _session_options(
         containers=flags["containers"] or flags["docker"],
         docker=flags["docker"],
         images=flags["images"],
+        host_paths=flags["host_paths"],
     )
 
 

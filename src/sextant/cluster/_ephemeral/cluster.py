@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.cluster._host_paths import write_host_paths
 from sextant.cluster._privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import MAX_NODES
@@ -87,12 +88,18 @@ class EphemeralCluster:
 
 
 @contextmanager
-def launched(layout: Layout, flags: Sequence[str], environment: Mapping[str, str]) -> Iterator[EphemeralCluster]:
-    """Run ``sextant up FLAGS`` for the block. Its data directory lies in a ``temporary_directory``, and is deleted."""
+def launched(
+    layout: Layout, flags: Sequence[str], environment: Mapping[str, str], host_paths: Sequence[Path] = ()
+) -> Iterator[EphemeralCluster]:
+    """Run ``sextant up FLAGS`` for the block. Its data directory lies in a ``temporary_directory``, and is deleted.
+
+    Of the machine's files, volumes reach only ``host_paths``.
+    """
     _require_short_path(layout)
     directory = layout.root.parent
     cgroup = directory.name
     _configure_node(layout, cgroup)
+    write_host_paths(layout, host_paths)
     CgroupTree().vacate_root()  # the node cannot, from its own PID namespace
     up = [*own_command(), "up", "--detach", "--data-dir", str(layout.root), *flags]
     maps = support.id_maps() if os.geteuid() else ["", ""]
@@ -137,7 +144,6 @@ def _configure_node(layout: Layout, cgroup: str) -> None:
         "evictionHard": dict.fromkeys(("nodefs.available", "nodefs.inodesFree", "imagefs.available"), "0%"),
     }
     (layout.root / "kubelet.yaml").write_text(json.dumps(kubelet))
-    (layout.node / "daemon-state").mkdir()
     state = layout.root.parent / "state"
     state.parent.chmod(0o711)  # a pod with a user namespace must reach its mounts there
     (layout.root / "runtime.toml").write_text(f"state = {json.dumps(str(state), ensure_ascii=False)}\n", "utf-8")

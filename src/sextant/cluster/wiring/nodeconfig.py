@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from sextant.addons.imagepolicy.mirror import MirrorConfig
+from sextant.cluster._host_paths import read_host_paths
 from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster.bundled.parts import FLOWS, POD_LOGS, POD_NETWORK, SERVICE_LB
 from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
@@ -136,6 +137,8 @@ def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: boo
     kubelet = _usable_kubelet_configuration(layout)
     tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
     has_configured_cni = _has_configured_cni(layout)
+    cluster = cluster_layout(layout, settings)
+    named_host_paths = read_host_paths(cluster)
     return NodeConfig(
         name=name,
         data_dir=layout.node,
@@ -151,13 +154,15 @@ def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: boo
         publishes_local_ports=has_listeners and SERVICE_LB not in settings.disabled,
         published_address="" if SERVICE_LB in settings.disabled else settings.publish,
         tunnel_address=settings.tunnel_address,
-        port_table=port_table(settings, cluster_layout(layout, settings)),
+        port_table=port_table(settings, cluster),
         has_model_server="inference" in settings.added and "inference" not in settings.displaced,
         allowed_unsafe_sysctls=kubelet.allowed_unsafe_sysctls,
         kubelet=kubelet,
         cluster_cidr=settings.cluster_cidr,
         cni_directories={} if has_configured_cni else _own_cni_directories(layout, settings),
         paths_of_host=_paths_of_host(settings, (KUBELET_ROOT, LOGS_ROOT, CONTAINER_LOGS)),
+        throw_away_cluster=None if named_host_paths is None else cluster.root,
+        named_host_paths=named_host_paths or (),
         has_bundled_network=POD_NETWORK not in settings.disabled and not has_configured_cni,
         # the parent of a further node is the supervisor, which is in the network of the machine
         machine_network=Path(f"/proc/{os.getppid()}/ns/net") if settings.node_number > 1 else None,

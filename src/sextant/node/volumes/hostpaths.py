@@ -13,6 +13,7 @@ from types import MappingProxyType
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.logs.links import POD_LOGS, links_directory
+from sextant.node.volumes._private_root import PrivateRoot
 
 KUBELET_ROOT = Path("/var/lib/kubelet")
 CONTAINER_LOGS = Path("/var/log/containers")
@@ -28,7 +29,7 @@ class HostPaths:
     A pod that mounts a parent gets them mounted on top. Where the host lacks the mount points, it gets a *view* of the
     parent: a directory of the node with the mount points, and a link into ``..host`` for each entry of the host's.
     ``others`` maps further host paths to directories of the node; mounts of their parents are left as they are.
-    The standard paths in ``of_host`` are not translated.
+    The standard paths in ``of_host`` are not translated. With ``private``, volumes lead there instead of to the host.
     """
 
     def __init__(
@@ -37,8 +38,10 @@ class HostPaths:
         log_root: Path,
         others: Mapping[Path, Path] = MappingProxyType({}),
         of_host: Collection[Path] = (),
+        private: PrivateRoot | None = None,
     ) -> None:
         self.root = root
+        self.private = private
         directories = {KUBELET_ROOT: root, POD_LOGS: log_root, CONTAINER_LOGS: links_directory(log_root)}
         self._kubelet_paths = {
             standard: actual for standard, actual in directories.items() if standard not in (actual, *of_host)
@@ -52,6 +55,14 @@ class HostPaths:
             (self.root / name).mkdir(parents=True, exist_ok=True, mode=0o750)
         for actual in self._translated.values():
             actual.mkdir(parents=True, exist_ok=True, mode=0o755)
+        if self.private:
+            self.private.create(self._kubelet_paths)
+
+    def locate(self, path: Path) -> Path:
+        """Return the path on this machine of a ``hostPath`` or ``local`` volume."""
+        translated = self.translate(path)
+        is_own = any(map(_normal(translated).is_relative_to, self._translated.values()))
+        return self.private.locate(_normal(translated)) if self.private and not is_own else translated
 
     def translate(self, path: Path | str) -> Path:
         """Return the path on this machine of a host path that a pod or a plug-in names."""
@@ -75,7 +86,12 @@ class HostPaths:
 
     def resolve_sub_path(self, volume: Path, sub_path: str) -> tuple[Path, str]:
         """Return the volume and subPath to mount instead, if the subPath leads to a standard path or a parent."""
-        if _normal(volume) in self._parents and not sub_path.startswith("/") and ".." not in Path(sub_path).parts:
+        if sub_path.startswith("/") or ".." in Path(sub_path).parts:
+            return volume, sub_path
+        for inner, actual in self._inside_private(volume).items():
+            if Path(sub_path).is_relative_to(inner):
+                return actual, "" if Path(sub_path) == inner else str(Path(sub_path).relative_to(inner))
+        if _normal(volume) in self._parents:
             path = _normal(volume / sub_path)
             if path in self._parents:
                 return path, ""
@@ -90,7 +106,7 @@ class HostPaths:
         for mount in mounts:
             if not mount.get("hostPath"):
                 kept.append(mount)
-            elif _normal(mount["hostPath"]) not in self._parents:
+            elif _normal(mount["hostPath"]) not in self._parents and not self._inside_private(Path(mount["hostPath"])):
                 kept.append({**mount, "hostPath": str(self.translate(mount["hostPath"]))})
             else:
                 target = _normal(mount["containerPath"])
@@ -105,8 +121,21 @@ class HostPaths:
             if parent.is_relative_to(_normal(path)) and self._view(parent).exists():
                 self._fill_view(parent)
 
+    def _inside_private(self, folder: Path) -> dict[Path, Path]:
+        """Return the kubelet's and the named paths below a folder of the private root, relative to that folder."""
+        top = self.private.host_path_of(folder) if self.private else None
+        if self.private is None or top is None:
+            return {}
+        places = {path: path for path in self.private.named} | self._kubelet_paths
+        return {path.relative_to(top): actual for path, actual in places.items() if top in path.parents}
+
     def _mounts_of_parent(self, mount: JSONObject) -> Iterator[JSONObject]:
         top, target = _normal(mount["hostPath"]), _normal(mount["containerPath"])
+        if inside := self._inside_private(top):
+            yield mount | {"propagation": "PROPAGATION_PRIVATE"}  # or what is on top would appear on the node
+            for path, actual in inside.items():
+                yield mount | {"hostPath": str(actual), "containerPath": str(target / path)}
+            return
         # whatever is mounted on top of a Bidirectional mount appears on the host too
         is_shared = mount.get("propagation") == "PROPAGATION_BIDIRECTIONAL"
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+from sextant.api._containers import is_engine_pod
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.events import EventRecorder
 from sextant.foundation import _presence
@@ -209,15 +210,23 @@ class VolumeManager:
         return directory
 
     def _translate(self, path: Path) -> Path:
-        return self.host_paths.translate(path) if self.host_paths else path
+        return self.host_paths.locate(path) if self.host_paths else path
 
     def _host_path(self, volume: JSONMapping, pod: JSONMapping | None = None) -> Path:
         """Set up the hostPath ``volume`` of ``pod``, or that of a PersistentVolume, which all nodes share."""
         source = volume["hostPath"]
+        private = self.host_paths.private if self.host_paths else None
+        if private and pod and is_engine_pod(pod):  # a bind mount, as in Docker
+            return Path(source["path"])
         path = self._translate(Path(source["path"]))
-        if self._daemon_state and pod:
+        if self._daemon_state and pod and not private:
             path = self._daemon_state.locate(path, volume, pod)
-        _check_host_path(source, path)
+        try:
+            _check_host_path(source, path)
+        except VolumeSourceError as error:
+            if private and private.host_path_of(path):
+                raise VolumeSourceError(f"{error}: for the machine's, give 'sextant test' --host-path") from error
+            raise
         if self.host_paths:
             self.host_paths.refresh(path)
         return path
