@@ -97,7 +97,7 @@ def test_the_pod_shows_settings_and_state_and_reserves_nothing(docker, shop):
     container = docker.start("sleep 600", ExposedPorts={"80/tcp": {}}, **settings)
     pod = shop.pod_when(container, lambda state: state.health_output == "no\n")
     [shown], state = pod["spec"]["containers"], state_of(pod)
-    assert {"name": "A", "value": "$$(B)"} in shown["env"]
+    assert {"name": "A", "value": "<hidden>"} in shown["env"]
     assert shown["resources"]["requests"] == {"memory": "0"}
     assert shown["resources"]["limits"].keys() == {"memory"}
     assert docker.exec(container, 'echo "$A ${#LONG}"').out == "$(B) 100000\n"

@@ -252,3 +252,12 @@ def test_mounts_without_root(rootless_docker):
         script, Hostname="a_b", HostConfig={"ShmSize": 1 << 20, "Memory": 1 << 26, "Init": True}
     )
     assert result.out == "a_b\nsize=1024k\n"
+
+
+def test_a_backup_names_a_bind_mount(docker, tmp_path):
+    (docker.cluster.data_dir / "not-backed-up.yaml").unlink(missing_ok=True)
+    (folder := docker.cluster.root / "bound").mkdir()
+    container = docker.start("sleep 600", **binds(f"{folder}:/data"))
+    result = docker.cluster.sextant("backup", str(tmp_path / "backup.tar.gz"), timeout=200)
+    docker.ok("DELETE", f"/containers/{container}?force=1")
+    assert (result.code, f"the backup lacks '{folder}' of the container" in result.err) == (4, True), result

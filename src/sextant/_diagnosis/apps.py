@@ -199,7 +199,8 @@ class App:
     @property
     def has_hidden_variables(self) -> bool:
         """Whether ``variables`` may lack some, such as those from Secrets."""
-        return any(not used.volume for used in references(self.container.pod))
+        is_unread = any(entry.get("valueFrom") == {} for entry in self.container.spec.get("env") or ())
+        return is_unread or any(not used.volume for used in references(self.container.pod))
 
     @cached_property
     def hosts(self) -> set[str]:

@@ -13,6 +13,7 @@ from sextant._diagnosis.apps import PROJECT_KIND, apps, projects, record_of
 from sextant._diagnosis.calls import calls
 from sextant._diagnosis.causes.host_files import read_files
 from sextant._diagnosis.causes.permissions import read_access
+from sextant._diagnosis.container_variables import hidden_variables, read_variables, reveal
 from sextant._diagnosis.deadlines import SHORT_SECONDS, NodeDeadline
 from sextant._diagnosis.engine import namespaces_behind
 from sextant._diagnosis.engine_pods import as_usual_pods
@@ -44,7 +45,7 @@ from sextant._diagnosis.services import ingress_controllers, routes
 from sextant._diagnosis.signatures import REJECTED_LOGIN
 from sextant._diagnosis.snapshot import FailingSpan, LogTail, PortState, Snapshot, Unreadable
 from sextant._diagnosis.suspicions import stray_characters
-from sextant.api._containers import is_facade
+from sextant.api._containers import ENGINE_NAMESPACE, is_facade
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._flows import read_flows
@@ -202,6 +203,7 @@ class _Reader:
             await self._list_all([SERVICES, SECRETS, CONFIGMAPS], [""], is_optional=True)  # for near misses
             if "Namespace" not in self._objects:
                 await self.attempt("", "", lambda: self._get(NAMESPACES, ObjectRef("Namespace", "", self._namespace)))
+        await self._reveal_variables()
         await self._read_configuration()
         await self.fill("flows", "flows", partial(read_flows, self._client, self._namespace), self._namespace)
         if self._namespace and (neighbours := _neighbours(self.snapshot())):
@@ -209,6 +211,17 @@ class _Reader:
             await self._list_all([kind for kind in related if kind.namespaced], neighbours, is_optional=True)
         self._base = replace(self._base, now=self._client.clock.now())
         await self.attempt("", "", self._read_time)
+
+    async def _reveal_variables(self) -> None:
+        pods = list(filter(hidden_variables, self._objects.get("Pod", {}).values()))
+        variables: dict[str, dict[str, str]] = {}
+
+        async def read() -> None:
+            variables.update(await read_variables(self._client))
+
+        if pods:
+            await self.attempt("containers' variables", ENGINE_NAMESPACE, read)
+            reveal(pods, variables)
 
     async def _read_time(self) -> None:
         """Take the API server's time if that is ahead, as in a simulation: new objects' ages would be negative."""

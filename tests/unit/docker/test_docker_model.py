@@ -122,12 +122,12 @@ def test_the_command_is_merged_with_the_images(settings, argv):
     assert config.command(config.merge_image(create(**settings).config, image)) == argv
 
 
-def test_variables_override_and_remove_the_images_also_in_the_pod():
+def test_variables_override_and_remove_the_images_and_the_pod_hides_their_values():
     request = create(Env=["A=secret", "B"], Hostname="h", Cmd=["x"])
     merged = config.merge_image(request.config, {"Env": ["A=1", "B=2", "C=3", "PATH=/bin"]})
     assert config.environment(merged) == ["PATH=/bin", "HOSTNAME=h", "A=secret", "C=3"]
     [shown] = pod.pod_template(merged, request.host_config, name="a", image="x")["spec"]["containers"]
-    assert {entry["name"]: entry["value"] for entry in shown["env"]} == {"A": "secret", "C": "3", "PATH": "/bin"}
+    assert {entry["name"]: entry["value"] for entry in shown["env"]} == dict.fromkeys(("A", "C", "PATH"), "<hidden>")
 
 
 def test_an_update_changes_only_what_it_sets():

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from sextant._docker.model.resources import nonzero
 from sextant.api import docker_annotations
+from sextant.api._containers import HIDDEN_VALUE
 from sextant.cri._ulimits import parse_ulimits
 from sextant.cri.annotations import UNSET_VARIABLES
 from sextant.cri.sysctls import dotted
@@ -66,9 +67,10 @@ def pod_template(config: JSONMapping, host_config: JSONMapping, *, name: str, im
 
 
 def _shown_variables(entries: Iterable[str]) -> list[str]:
-    """Return the variables that a pod can hold. The process gets all of them from the engine."""
+    """Return the variables that a pod can hold, without values. The process gets all of them from the engine."""
     shown, room = [], _MAX_VARIABLES_LENGTH
-    for entry in {entry.partition("=")[0]: entry for entry in entries}.values():
+    for name, equals, value in {entry.partition("=")[0]: entry.partition("=") for entry in entries}.values():
+        entry = name + equals + (HIDDEN_VALUE if value else "")
         if _VARIABLE.match(entry) and len(entry) <= room:
             shown.append(entry)
             room -= len(entry)

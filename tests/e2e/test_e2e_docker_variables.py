@@ -1,0 +1,41 @@
+"""A container's variables are hidden from a user with the role ``view``, and not from the owner's ``why``."""
+
+import json
+import sys
+
+import pytest
+
+from tests.support.clusters import needs_node
+
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+READER = """
+import asyncio, json, sys
+from pathlib import Path
+from sextant._diagnosis.apps import apps
+from sextant._diagnosis.collector import collect
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
+
+async def main():
+    client = connect(load_file(Path(sys.argv[1])).client_config())
+    snapshot = await collect(client, "sextant-docker")
+    await client.close()
+    print(json.dumps([app.variables for app in apps(snapshot)]))
+
+asyncio.run(main())
+"""
+
+
+def test_only_who_may_read_secrets_sees_the_values(docker):
+    cluster = docker.cluster
+    container = docker.start("sleep 600", Env=["POSTGRES_PASSWORD=hunter$2"])
+    assert docker.exec(container, 'echo "$POSTGRES_PASSWORD"').out == "hunter$2\n"
+    assert cluster.sextant("create clusterrolebinding onlooker --clusterrole view --user onlooker").code == 0
+    seen = cluster.sextant("get pods,events,deployments,configmaps -A -o yaml --as onlooker")
+    assert ("POSTGRES_PASSWORD" in seen.out, "hunter" in seen.out) == (True, False), seen.err
+    read = cluster.run([sys.executable, "-c", READER, str(cluster.data_dir / "kubeconfig")], timeout=200)
+    assert "hunter$2" in [variables.get("POSTGRES_PASSWORD") for variables in json.loads(read.out)], read.err
+    why = cluster.sextant("why -n sextant-docker --as onlooker", timeout=200)
+    assert ("containers' variables" in why.out + why.err, "hunter" in why.out + why.err) == (True, False), why
+    docker.ok("DELETE", f"/containers/{container}?force=1")
