@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.api import schemas
-from sextant.api._versions.gates import ON_IN_SEXTANT
+from sextant.api._versions.history import ON_IN_SEXTANT
 from sextant.api._versions.release import NEWEST
 from sextant.api.kinds import Resource, catalog
 from sextant.apimachinery.status import StatusError

@@ -14,8 +14,8 @@ from kubefollow.decisions import Item, Section
 from kubefollow.upstream import Source
 
 from sextant.api import bootstrap, schemas, traits
-from sextant.api._versions.gates import GATES, ON_IN_SEXTANT
-from sextant.api._versions.history import gate_state
+from sextant.api._versions.gates import GATES
+from sextant.api._versions.history import ON_IN_SEXTANT, gate_state
 from sextant.api._versions.profile import VERSIONS
 from sextant.api._versions.release import NEWEST, NEWEST_MINOR, RELEASE
 from sextant.api._versions.runtime_config import resource_path

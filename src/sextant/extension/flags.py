@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
+from sextant.api._versions.history import ON_IN_SEXTANT, gate_state
 from sextant.api._versions.release import NEWEST
 from sextant.client.kubeconfig import ClientConfig, in_cluster, load_file
 from sextant.extension.secure import SecureServingOptions
@@ -39,11 +40,6 @@ def switch(text: str) -> bool:
 def require_default_gates(flags: argparse.Namespace) -> None:
     """Raise ``ConfigError`` for an entry of ``--feature-gates`` that asks for what this component does not do."""
     entries = [entry.strip() for text in flags.feature_gates or () for entry in text.split(",") if entry.strip()]
-    if not entries:
-        return
-    from sextant.api._versions.gates import ON_IN_SEXTANT  # noqa: PLC0415 - its tables take long to load
-    from sextant.api._versions.history import gate_state  # noqa: PLC0415
-
     for entry in entries:
         name, _, value = entry.removeprefix("kube:").partition("=")
         state = gate_state(name, NEWEST)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from sextant.api._versions import older_cel, older_rules
-from sextant.api._versions.history import gate_state
+from sextant.api._versions.history import ON_IN_SEXTANT, gate_state
 from sextant.api._versions.profile import ApiProfile, Quirk
 from sextant.api._versions.release import NEWEST
 from sextant.api.strategies import Strategy
@@ -208,7 +208,6 @@ UNGATED: dict[str, WhenOff] = {
 }
 """The features that came without a gate, by their first version."""
 
-ON_IN_SEXTANT = ("GenericWorkload",)
 _STAGE_SWITCHES = {"alpha": "AllAlpha", "beta": "AllBeta"}
 
 

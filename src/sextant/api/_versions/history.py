@@ -11,6 +11,9 @@ import orjson
 
 from sextant.api._versions.release import NEWEST
 
+ON_IN_SEXTANT = ("GenericWorkload",)
+"""The gates that are on here, although the newest version has them off."""
+
 
 class GateState(NamedTuple):
     """``stage`` is alpha, beta, ga or deprecated, or "" in a version that does not have the gate."""
