@@ -304,7 +304,12 @@ def test_the_release_finds_everything_after_a_rollback(role, request, tmp_path_f
     with upgraded_from(role, request, tmp_path_factory.mktemp("rollback")) as (cluster, before):
         assert before["workload"].failed_calls() == []
         Kubectl(cluster, "default").ok("create configmap after-upgrade")
-        assert "put back" in cluster.sextant("upgrade --rollback", timeout=120).err
+        has_replaced_defaults = any(cluster.data_dir.glob("*.previous")) or any(
+            cluster.data_dir.glob("metrics/*.previous")
+        )
+        assert has_replaced_defaults or role == "last", "only the last release may have today's default files"
+        stopped = cluster.sextant("upgrade --rollback", timeout=120)
+        assert (stopped.code, "put back" in stopped.err) == (0, has_replaced_defaults), stopped.err
         before["release"].start()
         assert_served(cluster, before)
         before["workload"].assert_whole()
