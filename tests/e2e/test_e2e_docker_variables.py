@@ -28,14 +28,25 @@ asyncio.run(main())
 
 
 def test_only_who_may_read_secrets_sees_the_values(docker):
+    def sextant(line):
+        return cluster.run([sys.executable, "-m", "sextant", *line.split()], timeout=200)
+
     cluster = docker.cluster
     container = docker.start("sleep 600", Env=["POSTGRES_PASSWORD=hunter$2"])
     assert docker.exec(container, 'echo "$POSTGRES_PASSWORD"').out == "hunter$2\n"
-    assert cluster.sextant("create clusterrolebinding onlooker --clusterrole view --user onlooker").code == 0
-    seen = cluster.sextant("get pods,events,deployments,configmaps -A -o yaml --as onlooker")
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": "onlooker"},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
+        "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "onlooker"}],
+    }
+    bound = cluster.run([sys.executable, "-m", "sextant", "apply", "-f", "-"], stdin=json.dumps(binding))
+    assert bound.code == 0, bound.err
+    seen = sextant("get pods,events,deployments,configmaps -A -o yaml --as onlooker")
     assert ("POSTGRES_PASSWORD" in seen.out, "hunter" in seen.out) == (True, False), seen.err
     read = cluster.run([sys.executable, "-c", READER, str(cluster.data_dir / "kubeconfig")], timeout=200)
     assert "hunter$2" in [variables.get("POSTGRES_PASSWORD") for variables in json.loads(read.out)], read.err
-    why = cluster.sextant("why -n sextant-docker --as onlooker", timeout=200)
+    why = sextant("why -n sextant-docker --as onlooker")
     assert ("containers' variables" in why.out + why.err, "hunter" in why.out + why.err) == (True, False), why
     docker.ok("DELETE", f"/containers/{container}?force=1")
