@@ -47,6 +47,6 @@ def test_only_who_may_read_secrets_sees_the_values(docker):
     assert ("POSTGRES_PASSWORD" in seen.out, "hunter" in seen.out) == (True, False), seen.err
     read = cluster.run([sys.executable, "-c", READER, str(cluster.data_dir / "kubeconfig")], timeout=200)
     assert "hunter$2" in [variables.get("POSTGRES_PASSWORD") for variables in json.loads(read.out)], read.err
-    why = sextant("why -n sextant-docker --as onlooker")
+    why = sextant("why -n sextant-docker -o json --as onlooker")
     assert ("containers' variables" in why.out + why.err, "hunter" in why.out + why.err) == (True, False), why
     docker.ok("DELETE", f"/containers/{container}?force=1")
