@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from sextant.foundation import _presence
 from sextant.foundation._platform.processes import is_own_user
 from sextant.wire._socket_owners import peer_user
 
@@ -34,14 +33,16 @@ class AllowedUsers:
     def refusal(self, connection: socket.socket) -> str:
         """Return why an accepted TCP connection is not served, with the remedy, or "" if it is served."""
         try:
-            if _presence.exists(self.directory / EVERY_USER):
-                return ""
             user = peer_user(connection)
-            if user is None or is_owner(user) or _presence.exists(self.directory / str(user)):
-                return ""
         except OSError as error:
-            return _refusal(f"it cannot tell who you are: {error.strerror}", EVERY_USER)
-        return _refusal(f"you are user {user}", str(user))
+            cause, entry = f"it cannot tell who you are: {error.strerror}", EVERY_USER
+        else:
+            if user is None or is_owner(user) or user == sudo_caller():
+                return ""
+            cause, entry = f"you are user {user}", str(user)
+        # An entry that cannot be reached allows nobody.
+        is_allowed = any((self.directory / name).exists() for name in (entry, EVERY_USER))
+        return "" if is_allowed else _refusal(cause, entry)
 
 
 def is_owner(user: int) -> bool:

@@ -482,6 +482,7 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         "api/hostports.py": "the bound of a range",
         "apiserver/objects/allocators.py": "the bounds of a range",
         "cluster/_doctor/trials.py": "ports in network namespaces of its own",
+        "images/building/_network.py": "the default port of a SOCKS proxy",
         "mesh/generate": "ports in pods",
         "mesh/inject": "ports in pods",
         "node/_flows/connections.py": "the bound of a range",

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant.apimachinery.status import StatusError
 from sextant.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
 from sextant.client.resources import PODS, SERVICEACCOUNTS
+from sextant.cluster.layout import Layout
 from sextant.dev.debugging import session
 from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -83,14 +85,14 @@ async def test_a_debug_container_is_like_its_target_needs_the_users_right_and_is
 
 
 @pytest.mark.root
-async def test_a_debugger_serves_no_other_user(monkeypatch):
+async def test_a_debugger_serves_no_other_user(monkeypatch, tmp_path):
     told, reached = [], asyncio.Event()
 
     async def pod(_forward):
         reached.set()
         raise DevError("no container of it runs")
 
-    debuggers = session.DebugSession(None, "shop", None, None)
+    debuggers = session.DebugSession(None, "shop", SimpleNamespace(layout=Layout(tmp_path)), None)
     debuggers._pod, debuggers._tell = pod, told.append
     forward = await debuggers._listen(session._Forward("web", "default"), free_port())
 
@@ -102,7 +104,7 @@ async def test_a_debugger_serves_no_other_user(monkeypatch):
         client.close()
         return told.pop()
 
-    assert "another user" in await attach(4711)
+    assert "you are user 4711" in await attach(4711)
     assert not reached.is_set()
     monkeypatch.setenv("SUDO_UID", "4711")
     assert "no container of it runs" in await attach(4711)

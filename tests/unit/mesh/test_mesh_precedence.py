@@ -465,8 +465,10 @@ def test_an_unreadable_outbound_policy_blocks_after_a_restart(text, is_blocked):
 
 
 def test_nested_settings_without_effect_are_named():
-    text = "{defaultConfig: {proxyHeaders: {}, proxyMetadata: {time: x}}, extensionProviders: [{name: a, datadog: {}}]}"
-    assert read_settings(text, MeshSettings())[1] == ["defaultConfig.proxyHeaders", "extensionProviders[0].datadog"]
+    text = (
+        "{defaultConfig: {drainDuration: 1s, proxyMetadata: {time: x}}, extensionProviders: [{name: a, datadog: {}}]}"
+    )
+    assert read_settings(text, MeshSettings())[1] == ["defaultConfig.drainDuration", "extensionProviders[0].datadog"]
 
 
 @pytest.mark.parametrize(

@@ -25,8 +25,7 @@ from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configu
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
-from sextant.wire._local_users import is_owner, sudo_caller
-from sextant.wire._socket_owners import peer_user
+from sextant.wire._local_users import AllowedUsers
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError
 
 _PORTS_TRIED = 100
@@ -108,12 +107,14 @@ class DebugSession:
         annotations[f"{DEBUG_PORT_ANNOTATION}{forward.port}"] = container["name"]
 
     async def _listen(self, forward: _Forward, first_port: int) -> _Forward:
+        users = AllowedUsers(self._target.layout.allowed_users)
+
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             def report(text: str) -> None:
                 self._tell(f"warning: the debugger of {forward.name} does not answer yet: {text}")
 
-            if not _is_own_client(writer):
-                self._tell(f"warning: another user of this machine was refused at the debugger of {forward.name}")
+            if refusal := users.refusal(writer.get_extra_info("socket")):
+                self._tell(f"warning: a client of the debugger of {forward.name} was refused: {refusal}")
                 writer.transport.abort()
                 return
             try:
@@ -149,15 +150,6 @@ class DebugSession:
         if text not in self._told:
             self._told.add(text)
             self._cache.progress(text)
-
-
-def _is_own_client(writer: asyncio.StreamWriter) -> bool:
-    """Return whether a connection is of this user, of root or of sudo's caller. A debugger runs any code for it."""
-    try:
-        user = peer_user(writer.get_extra_info("socket"))
-    except OSError:
-        return False
-    return user is not None and (is_owner(user) or user == sudo_caller())
 
 
 async def _inherited_variables(

@@ -1,9 +1,9 @@
 """Finds the AuthorizationPolicies whose verdict depends on a request's host."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
+from typing import Any
 
-from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.model.push_context import World
 
 _HOST_KEYS = ("request.headers[host]", "request.headers[:authority]")
@@ -19,7 +19,7 @@ def has_host_policy(world: World, namespace: str, host: str) -> bool:
     )
 
 
-def _host_patterns(spec: JSONObject) -> Iterator[str]:
+def _host_patterns(spec: Mapping[str, Any]) -> Iterator[str]:
     """Yield the hosts that a policy's rules name, without ports. ``*`` alone covers every name, and is left out."""
     for rule in spec.get("rules") or ():
         operations = [entry.get("operation") or {} for entry in rule.get("to") or ()]
