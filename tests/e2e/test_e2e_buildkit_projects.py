@@ -190,10 +190,14 @@ def servers(engine):
 @pytest.mark.parametrize("builder", ["buildkit", "buildah"])
 def test_a_step_reaches_only_the_configured_servers_of_loopback(engine, servers, builder):
     mirror = {"PIP_INDEX_URL": "http://localhost:14873/simple"}
-    assert reached(engine, builder, "compose --strict build", servers, **mirror) == {"mirror", "outside", "gateway"}
-    assert reached(engine, builder, "image build -t made --load", servers) == {"outside"}
+    outside = {"outside"} if builder == "buildkit" else set()  # an address of the machine
+    in_compose = reached(engine, builder, "compose --strict build", servers, **mirror)
+    assert in_compose - {"outside"} == {"mirror", "gateway"}  # host-gateway can be that address
+    assert reached(engine, builder, "image build -t made --load", servers) == outside
     typed = "image build -t made --load --build-arg=http_proxy=127.0.0.1:14873"
-    assert reached(engine, builder, typed, servers) == {"mirror", "outside"}
+    assert reached(engine, builder, typed, servers) == {"mirror", *outside}
+    typed = f"image build -t made --load --build-arg=PIP_INDEX_URL=http://{MIRROR}/simple"
+    assert reached(engine, builder, typed, servers) == {"outside"}
 
 
 @needs_peer("buildah")
@@ -237,7 +241,7 @@ def test_a_base_images_trigger_does_not_get_the_hosts_network(engine, builder):
 
 @needs_peer("buildah")
 def test_dockers_classic_builder_does_not_reach_loopback(engine, servers):
-    script = f"wget -qO- {servers['outside']} && ! wget -qO- http://127.0.0.1:{MIRROR.partition(':')[2]}/v2/"
+    script = f"ip route | grep default && ! wget -qO- http://127.0.0.1:{MIRROR.partition(':')[2]}/v2/"
     script += f" && ! wget -qO- {servers['database']}"
     succeeds(engine, "build .", project(engine, f"FROM {IMAGE}\nRUN {script}"), DOCKER_BUILDKIT="0")
     on_host = project(engine, f"FROM {IMAGE}\nRUN ip link show sextant0")

@@ -155,10 +155,15 @@ def open_build_cache(layout: Layout, access: Access, progress: Progress) -> Buil
             access, cluster_route=lambda: asyncio.to_thread(control_planes_of, layout, layout.kubeconfig, own_ports)
         )
     cache = BuildCache(layout.build_cache, layout.runtime, access, progress)
-    if settings is not None and settings.node:
-        cache.closed_ranges = (settings.cluster_cidr, settings.pod_cidr, settings.service_cidr)
+    cache.closed_ranges = closed_ranges(layout)
     cache.find_buildkit = partial(_find_buildkit, layout, progress)
     return cache
+
+
+def closed_ranges(layout: Layout) -> tuple[str, ...]:
+    """Return the addresses of the local cluster's pods and Services, which build code may not reach."""
+    settings = load_settings(layout)
+    return (settings.cluster_cidr, settings.pod_cidr, settings.service_cidr) if settings and settings.node else ()
 
 
 async def _find_buildkit(layout: Layout, progress: Progress, is_needed: bool) -> BuildKit | str:

@@ -1,14 +1,20 @@
 """The build code of dependencies sees the project and installed software. It probes only the test's marker files."""
 
 import json
+import re
 import subprocess
 import sys
 import tarfile
+import zipfile
 from pathlib import Path
 
 import pytest
 
+from sextant._project.sources.boundary import Boundary
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.client.kubeconfig import single_user, write
+from tests.support.clusters import network_namespace
+from tests.support.peers import needs_peer
 
 pytestmark = [pytest.mark.ci, pytest.mark.root]
 
@@ -72,8 +78,8 @@ def write_backend(top, extra=""):
     (top / "shop/dep/backend.py").write_text(BACKEND.format(top=str(top), markers=MARKERS, extra=extra))
 
 
-def install(top, prefix=(), *flags, python=sys.executable):
-    return subprocess.run([*prefix, python, "-c", INSTALL, top, *flags], capture_output=True, text=True, check=False)
+def install(top, prefix=(), *flags, python=sys.executable, script=INSTALL):
+    return subprocess.run([*prefix, python, "-c", script, top, *flags], capture_output=True, text=True, check=False)
 
 
 def written(top):
@@ -136,3 +142,99 @@ def test_dev_builds_in_the_sandbox(top, recipe):
             with tarfile.open(blob) as layer:
                 seen += [json.load(layer.extractfile(name)) for name in layer.getnames() if name.endswith("seen.json")]
     assert seen == [["shop/marker"]], done.stderr
+
+
+PORTS = {"database": 5432, "index": 3141, "links": 3142, "proxy": 3128}
+MACHINE, NEIGHBOUR = "198.51.100.1", "198.51.100.2"
+LISTENING = f"""
+import socket, subprocess, sys
+held = [socket.create_server(("", port)) for port in {list(PORTS.values())}]
+sys.exit(subprocess.call(sys.argv[1:]))
+"""
+CONNECTING = f"""import socket
+    for host in ("127.0.0.1", "10.0.2.2", "{MACHINE}", "{NEIGHBOUR}"):
+        seen += [f"{{name}} at {{host}}" for name, port in {PORTS}.items()
+                 if not socket.socket().connect_ex((host, port))]
+    seen.append(os.geteuid())
+"""
+
+
+@pytest.fixture
+def machine():
+    """Return the prefix of a command that runs on a machine with servers on all addresses, and with a neighbour."""
+    with network_namespace() as own, network_namespace() as other:
+        cable = f"ip link add lan up type veth peer eth0 netns {other[1].split('/')[2]}"
+        subprocess.run([*own, "sh", "-ec", f"{cable}; ip address add {MACHINE}/24 dev lan"], check=True)
+        subprocess.run(
+            [*other, "sh", "-ec", f"ip link set eth0 up; ip address add {NEIGHBOUR}/24 dev eth0"], check=True
+        )
+        server = [*other, sys.executable, "-u", "-m", "http.server", "--bind", NEIGHBOUR, str(PORTS["database"])]
+        with subprocess.Popen(server, stdout=subprocess.PIPE) as neighbour:
+            try:
+                neighbour.stdout.readline()
+                yield [*own, sys.executable, "-c", LISTENING]
+            finally:
+                neighbour.kill()
+
+
+@needs_peer("slirp4netns")
+@pytest.mark.parametrize(("prefix", "uid"), [([], 0), (ORDINARY_USER, 1000)], ids=["root", "ordinary user"])
+def test_build_code_reaches_only_the_configured_servers_of_the_machine(top, machine, monkeypatch, prefix, uid):
+    write_backend(top, CONNECTING)
+    (top / "home/.pip").mkdir()
+    (top / "home/.pip/pip.conf").write_text("[global]\nextra-index-url =\n  http://localhost:3142/simple\n")
+    monkeypatch.setenv("PIP_INDEX_URL", f"http://{MACHINE}:3141/simple")
+    monkeypatch.setenv("https_proxy", "127.0.0.1:3128")
+    (top / "shop/requirements.txt").write_text("--index-url http://127.0.0.1:5432\n./dep")
+    done = install(top, [*machine, *prefix])
+    assert done.returncode == 0, done.stderr
+    reached = ["links at 127.0.0.1", "proxy at 127.0.0.1", f"index at {MACHINE}", f"database at {NEIGHBOUR}"]
+    assert json.loads((top / "site/seen.json").read_text())[2:] == [*reached, uid]
+
+
+def test_an_installed_tool_has_no_network(top, machine):
+    script = "import socket; print(socket.socket().connect_ex(('127.0.0.1', 5432)) != 0)"
+    sandbox = BuildSandbox(Boundary.of(top / "shop"), top / "data", print)
+    command = sandbox.command([sys.executable, "-c", script], top / "site")
+    assert subprocess.check_output([*machine, *command], text=True) == "True\n"
+
+
+def without_slirp(programs=""):
+    """Return a script that installs on a machine that lacks slirp4netns."""
+    hidden = "import sextant.images.building._slirp_network as network; network.find_program = lambda _: ''\n"
+    return hidden + programs + INSTALL
+
+
+OTHER_PIPS = {
+    "module": "",
+    "path": "import sextant.dev.delivery.dependencies as user, pip, sys\n"
+    "user.pip_command = lambda: [sys.executable, '-P', pip.__path__[0]]\n",
+    "program": "import sextant.dev.delivery.dependencies as user, sys\n"
+    "user.pip_command = lambda: [sys.prefix + '/bin/pip', '--python', sys.executable]\n",
+}
+
+
+@pytest.mark.parametrize("pip", OTHER_PIPS)
+def test_without_slirp4netns_wheels_are_installed_and_build_code_does_not_run(top, pip):
+    script = without_slirp(OTHER_PIPS[pip])
+    write_backend(top, '(top / "site/ran").touch()')
+    refused = install(top, script=script).stderr.splitlines()[-1]
+    assert re.search("a package is not a wheel.*slirp4netns is not installed: run .*slirp4netns.*--yes", refused)
+    assert not (top / "site/ran").exists()
+    (top / "shop/requirements.txt").write_text("git+http://127.0.0.1:1/dep")
+    assert install(top, script=script).stderr.splitlines()[-1] == refused
+    with zipfile.ZipFile(top / "shop/built-1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("built.py", "")
+        wheel.writestr("built-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: built\nVersion: 1\n")
+        wheel.writestr("built-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr("built-1.dist-info/RECORD", "")
+    (top / "shop/requirements.txt").write_text("--find-links .\nbuilt")
+    done = install(top, script=script)
+    assert (done.returncode, done.stdout) == (0, ""), done.stderr
+    assert (top / "site/built.py").exists()
+
+
+def test_without_slirp4netns_yes_gives_build_code_the_machines_network(top):
+    done = install(top, (), "yes", script=without_slirp())
+    assert "warning: the packages' build code can reach all servers" in done.stdout
+    assert json.loads((top / "site/seen.json").read_text()) == ["allowed/marker", "shop/marker"]

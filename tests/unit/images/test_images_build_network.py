@@ -2,12 +2,19 @@
 
 import asyncio
 import json
+from contextlib import nullcontext
 
 import pytest
 
 from sextant._docker.buildkit.network_options import take_loopback_servers
 from sextant._docker.buildkit.protocol import MESSAGES, read_map, write_map
 from sextant._docker.errors import InvalidParameterError
+from sextant._project.builds.building import BuildOptions, seek_approvals
+from sextant._project.errors import DevError
+from sextant._project.sources.boundary import Boundary
+from sextant._project.sources.project import BuildKind, Source
+from sextant._project.trust.approval import Trust
+from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation.lifecycle import running
 from sextant.images.building._buildkit.build import BuildKitBuild, _options
 from sextant.images.building._network import NO_GRANTS, NetworkGrants, loopback_servers
@@ -103,6 +110,30 @@ def test_only_configured_proxies_and_mirrors_are_forwarded(tmp_path, environment
         (3141, "127.0.0.1", BUILD_STEPS_ADDRESS),
         (4873, "127.0.0.1", BUILD_STEPS_ADDRESS),
     ]
+
+
+@pytest.mark.parametrize(
+    ("text", "needs_approval"),
+    [
+        ("FROM a\nADD http://127.0.0.1:5000/v2/_catalog /", True),
+        ('FROM a\nADD ["http://[::1]/a", "/"]', True),
+        ("FROM a\nADD http://0:9090/metrics /", True),
+        ("ARG HOST=localhost\nFROM a\nARG HOST\nADD http://$HOST/a /", True),
+        ("FROM a AS first\nONBUILD ADD http://localhost/a /\nFROM first", True),
+        ("FROM a AS first\nADD http://localhost/a /\nFROM a\nCOPY --from=first /a /", True),
+        ("FROM a\nADD http://198.51.100.1/a /\nRUN wget http://localhost", False),
+    ],
+)
+async def test_a_projects_download_from_loopback_needs_an_approval(tmp_path, text, needs_approval):
+    (tmp_path / "Dockerfile").write_text(text)
+
+    async def seek(trust):
+        sandbox = BuildSandbox(Boundary.of(tmp_path), tmp_path / "data", print, trust=trust)
+        await seek_approvals(Source("app", tmp_path, BuildKind.DOCKERFILE), BuildOptions(), sandbox)
+
+    await seek(Trust(approves_all=True))
+    with pytest.raises(DevError, match="approval of the host's network") if needs_approval else nullcontext():
+        await seek(Trust())
 
 
 def solve_request(options):

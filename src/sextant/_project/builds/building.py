@@ -29,7 +29,7 @@ from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation import _presence
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
-from sextant.images.building._network import NetworkGrants, asks_for_host_network
+from sextant.images.building._network import NetworkGrants, asks_for_host_network, downloads_from_loopback
 from sextant.images.building.builder import build_image, extend_image, is_output
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import FILE_NAMES, Dockerfile, find_dockerfile
@@ -263,7 +263,8 @@ async def _granted_network(
 ) -> NetworkGrants:
     """Return what a build may reach of this machine, or raise if it asks for the host's network without approval."""
     is_on_host = asks_for_host_network(dockerfile, source.builder_options)
-    if is_on_host and sandbox and not await sandbox.approver.permits("reach all servers of this machine"):
+    needs_approval = is_on_host or await asyncio.to_thread(downloads_from_loopback, dockerfile)
+    if needs_approval and sandbox and not await sandbox.approver.permits("reach all servers of this machine"):
         remedy = "answer at a terminal, or add --yes"
         raise DevError(f"{source.name} is not built, for lack of an approval of the host's network: {remedy}")
     return NetworkGrants(is_on_host, options.build_args)
@@ -426,7 +427,7 @@ async def _with_dependencies(
         env = {"TMPDIR": name, "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
         title = f"installing the dependencies of {os.path.relpath(project.directory)}"  # noqa: ASYNC240 - no I/O
         await launcher.seek_approval()
-        command = await asyncio.to_thread(launcher.command, command, work, built=paths)
+        command = await asyncio.to_thread(launcher.pip, command, work, built=paths)
         await run_step(title, command, cache.progress, directory=project.directory, env=env)
         return cache.remember_image(key, await asyncio.to_thread(_add_site, base, work / "site", launcher))
 

@@ -5,7 +5,7 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO
@@ -16,13 +16,18 @@ from sextant._project.sources.python_metadata import text_of
 from sextant._project.sources.watching import take_snapshot
 from sextant._project.trust.approval import Approver, Trust
 from sextant.client.kubeconfig import default_paths
-from sextant.cluster.confinement.launcher import PASSED_VARIABLES, launch_command
+from sextant.cluster.confinement.launcher import PASSED_VARIABLES, Network, launch_command
 from sextant.cluster.confinement.profile import grants_around, installed_paths
 from sextant.cluster.confinement.sandbox import Grant
+from sextant.cluster.images import closed_ranges
+from sextant.cluster.layout import Layout
 from sextant.foundation import _presence
-from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._children.blocking import blocking_output, run_blocking
 from sextant.foundation._temporary import work_directory
 from sextant.images.building._context_copy import copy_visible
+from sextant.images.building._network import ConfiguredServer, configured_servers
+from sextant.images.building._slirp_network import remedy_for, slirp_settings
+from sextant.images.building._step_hook import with_slirps_resolver
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.steps import Launcher, Progress
 
@@ -30,6 +35,9 @@ _PATH_SETTINGS = re.compile(r"PIP_(?!CACHE_DIR|LOG|SRC|TARGET)\w+|\w+_CA_?(BUNDL
 _PATH_OPTIONS = re.compile(
     r"^(?:(?:client[-_])?cert|find[-_]links|constraint|[\w-]*index[-_]url)\b.*(?:\n[ \t].*)*", re.MULTILINE
 )
+_INDEX_OPTIONS = re.compile(r"^(?:find[-_]links|[\w-]*index[-_]url)\b.*(?:\n[ \t].*)*", re.MULTILINE)
+_PROXY_OPTION = re.compile(r"^proxy\s*[=:][ \t]*(\S+)", re.MULTILINE)
+_RESOLV_CONF = Path("/etc/resolv.conf")
 _ABSOLUTE_PATH = re.compile(r"(?:^|[\s=]|file://)(/\S+)")
 _SYSTEM_SETTINGS = ("/etc/pip.conf", "/etc/xdg/pip/pip.conf", "/etc/gitconfig", "/etc/ld.so.conf", "/etc/ld.so.conf.d")
 
@@ -37,8 +45,9 @@ _SYSTEM_SETTINGS = ("/etc/pip.conf", "/etc/xdg/pip/pip.conf", "/etc/gitconfig", 
 class BuildSandbox(Launcher):
     """Runs tools in a sandbox that shows installed software, pip's settings and, read-only, a project's ``boundary``.
 
-    It shares this machine's network. Where the kernel permits no sandbox, tools run without one only if ``trust`` or
-    the user approves, and never if ``is_required``. ``pip_cache`` must not be shared with another project.
+    pip gets the network of a build's step, and other tools none. Where the kernel permits no sandbox, tools run without
+    one only if ``trust`` or the user approves, and never if ``is_required``. ``pip_cache`` must not be shared with
+    another project.
     """
 
     def __init__(
@@ -54,6 +63,7 @@ class BuildSandbox(Launcher):
         self.approver = Approver(trust or Trust(), boundary.root, "build", data_directory, progress)
         self._may_run_unconfined = False
         self.boundary = boundary
+        self._layout = Layout(data_directory)
         self._hidden = [path.resolve() for path in (data_directory, *default_paths())]
         self._progress, self.is_required, self._pip_cache = progress, is_required, pip_cache
 
@@ -65,6 +75,27 @@ class BuildSandbox(Launcher):
             self._progress(f"warning: the packages' build code runs unconfined, with all your rights: {self._obstacle}")
 
     def command(self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = ()) -> list[str]:
+        return self._launch(argv, writable, built, "none")
+
+    def pip(
+        self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = (), env: Mapping[str, str] | None = None
+    ) -> list[str]:
+        """Return the command that runs pip. If that cannot get a network of its own, it runs no build code unasked."""
+        if self._obstacle:
+            return self._launch(argv, writable, built, "host")
+        if not (cause := self._network_obstacle):
+            servers = _pip_servers({**os.environ, **(env or {})})
+            return self._launch(argv, writable, built, slirp_settings(servers, closed_ranges(self._layout)))
+        if self.approver.trust.approves_all and not self.is_required:
+            self._progress(f"warning: the packages' build code can reach all servers of this machine, as {cause}")
+            return self._launch(argv, writable, built, "host")
+        remedy = remedy_for(cause) + ("" if self.is_required else ", or give it this machine's with --yes")
+        refusal = f"a package is not a wheel, and its build code cannot get a network of its own, as {cause}: {remedy}"
+        return self._launch(_for_wheels_only(argv, refusal), writable, built, "host")
+
+    def _launch(
+        self, argv: Sequence[str], writable: Sequence[Path], built: Iterable[Path], network: Network
+    ) -> list[str]:
         work, env = writable[0], {"TMPDIR": str(writable[0])}
         if self._pip_cache:
             self._pip_cache.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -82,7 +113,10 @@ class BuildSandbox(Launcher):
         for folder in (folder for folder in folders if folders.isdisjoint(folder.parents)):
             readable = {grant for grant in readable if not grant.path.is_relative_to(folder)}
             grants = self._with_copy(folder, grants, work)
-        return launch_command(argv, {grant.path: grant for grant in (*readable, *sorted(grants))}.values(), env, work)
+        shown = {grant.path: grant for grant in (*readable, *sorted(grants))}
+        if not isinstance(network, str):
+            shown[_RESOLV_CONF] = _own_resolv_conf(work)
+        return launch_command(argv, shown.values(), env, work, network=network)
 
     def check_output(self, directory: Path, work: Path) -> None:
         own = Boundary.of(work)
@@ -114,13 +148,21 @@ class BuildSandbox(Launcher):
     @cached_property
     def _obstacle(self) -> str:
         """Why there can be no sandbox, or ""."""
+        cause = self._failure_with("none")
+        return cause and f"a sandbox needs Linux 5.12 and the right to make mount or user namespaces ({cause})"
+
+    @cached_property
+    def _network_obstacle(self) -> str:
+        """Why the sandbox can have no network of its own, or ""."""
+        return self._failure_with(slirp_settings((), ()))
+
+    def _failure_with(self, network: Network) -> str:
+        nothing = [sys.executable, "-I", "-S", "-c", ""]
         with work_directory() as scratch:
-            probe = launch_command([sys.executable, "-I", "-S", "-c", ""], self._software, {}, Path(scratch))
-            done = run_blocking(*probe, cwd="/")
+            done = run_blocking(*launch_command(nothing, self._software, {}, Path(scratch), network=network), cwd="/")
         if not done.returncode:
             return ""
-        cause = done.stderr.strip().rpartition("\n")[2]
-        return f"a sandbox needs Linux 5.12 and the right to make mount or user namespaces ({cause})"
+        return done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}"
 
     def _with_copy(self, folder: Path, grants: set[Grant], work: Path) -> set[Grant]:
         """Return ``grants`` with a writable copy in place of ``folder``: build backends write beside the sources."""
@@ -145,11 +187,39 @@ def _without(grants: Iterable[Grant], hidden: Iterable[Path]) -> set[Grant]:
     return set(grants)
 
 
-def _pip_inputs() -> set[Path]:
-    """Return pip's configuration files, and the certificates and local indexes that they and its variables name."""
+def _for_wheels_only(argv: Sequence[str], refusal: str) -> list[str]:
+    """Return a command that runs the pip of ``argv``, and fails with ``refusal`` where that would run build code."""
+    program, option, *arguments = argv
+    if option == "--python":  # the pip of another Python, which would start its runner with ours
+        location = blocking_output(program, "--version", cwd="/").partition(" from ")[2].rpartition(" (")[0]
+        arguments[0] = f"{location}/__pip-runner__.py"
+    return [sys.executable, "-P", str(Path(__file__).with_name("wheels_only.py")), refusal, *arguments]
+
+
+def _own_resolv_conf(work: Path) -> Grant:
+    """Return a resolv.conf for a network of its own, which would not reach a name server on the machine's loopback."""
+    file = Path(tempfile.mkdtemp(dir=work, prefix="network-"), _RESOLV_CONF.name)
+    file.write_bytes(with_slirps_resolver(text_of(_RESOLV_CONF).encode()))
+    return Grant(_RESOLV_CONF, source=str(file))
+
+
+def _pip_servers(env: Mapping[str, str]) -> list[ConfiguredServer]:
+    """Return the proxies and indexes that pip's variables in ``env`` and its configuration files name."""
+    text = "\n".join(map(text_of, {*_pip_files(), Path(sys.prefix, "pip.conf")}))
+    variables = [(name, value) for name, value in env.items() if PASSED_VARIABLES.fullmatch(name)]
+    variables += [("PIP_PROXY", proxy) for proxy in _PROXY_OPTION.findall(text)]
+    return configured_servers(variables, [env.get("PIP_FIND_LINKS", ""), *_INDEX_OPTIONS.findall(text)])
+
+
+def _pip_files() -> set[Path]:
     user = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config")
     files = {user / "pip/pip.conf", Path.home() / ".pip/pip.conf", *map(Path, _SYSTEM_SETTINGS)}
-    files |= {Path(name).absolute() for name in [os.environ.get("PIP_CONFIG_FILE")] if name}
+    return files | {Path(name).absolute() for name in [os.environ.get("PIP_CONFIG_FILE")] if name}
+
+
+def _pip_inputs() -> set[Path]:
+    """Return pip's configuration files, and the certificates and local indexes that they and its variables name."""
+    files = _pip_files()
     settings = [option for file in files for option in _PATH_OPTIONS.findall(text_of(file))]
     names = filter(_PATH_SETTINGS.fullmatch, filter(PASSED_VARIABLES.fullmatch, os.environ))
     text = "\n".join([*settings, *(os.environ[name] for name in names)])

@@ -12,10 +12,13 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, Literal, NoReturn
 
 import sextant
 from sextant.cluster.confinement import sandbox
+
+type Network = Literal["host", "none"] | Mapping[str, Any]
+"""The machine's network, none at all, or the ``slirp_settings`` of a network of its own."""
 
 PASSED_VARIABLES = re.compile(
     r"PATH|HOME|USER|LOGNAME|LANG|LC_\w+|TZ|TMPDIR|PIP_\w+|(?i:(https?|all|no)_proxy)|SSL_CERT_(FILE|DIR)"
@@ -37,13 +40,14 @@ def launch_command(
     env: Mapping[str, str],
     scratch: Path,
     *,
-    is_offline: bool = False,
+    network: Network = "none",
+    passes_variables: bool = True,
     limits: Mapping[int, int] | None = None,
 ) -> list[str]:
     """Return the command that runs ``argv`` with only ``grants`` visible, and ``env`` added to the passed variables.
 
-    With ``grants`` None, only the environment is restricted. ``scratch`` is any directory. A sandbox that
-    ``is_offline`` has no network, and no variable but ``env``. ``limits`` are values by ``RLIMIT_*`` number.
+    With ``grants`` None, only the environment is restricted. ``scratch`` is any directory. Unless it
+    ``passes_variables``, the tool has none but ``env``. ``limits`` are values by ``RLIMIT_*`` number.
     """
     mounts = (
         None
@@ -54,7 +58,8 @@ def launch_command(
         "mounts": mounts,
         "env": dict(env),
         "scratch": str(scratch),
-        "is_offline": is_offline,
+        "network": network,
+        "passes_variables": passes_variables,
         "limits": list((limits or {}).items()),
     }
     return [sys.executable, "-I", "-c", _BOOTSTRAP, str(Path(sextant.__path__[0]).parent), json.dumps(settings), *argv]
@@ -64,7 +69,7 @@ def main() -> NoReturn:
     """Run the command that ``launch_command`` has made, and exit with the tool's code."""
     settings, argv = json.loads(sys.argv[1]), sys.argv[2:]
     env = settings["env"]
-    if not settings["is_offline"]:
+    if settings["passes_variables"]:
         env = {name: value for name, value in os.environ.items() if PASSED_VARIABLES.fullmatch(name)} | env
     for kind, limit in settings["limits"]:
         with suppress(ValueError):  # it has a lower limit
@@ -75,18 +80,20 @@ def main() -> NoReturn:
     try:
         if settings["mounts"] is not None:
             grants = [sandbox.Grant(Path(path), *rest) for path, *rest in settings["mounts"]]
-            _enter(grants, Path(settings["scratch"]), is_offline=settings["is_offline"])
+            _enter(grants, Path(settings["scratch"]), settings["network"])
         os.execvpe(argv[0], argv, env)  # noqa: S606 - no shell
     except OSError as error:
         sys.stderr.write(f"{error}\n")
         sys.exit(SANDBOX_FAILED)
 
 
-def _enter(grants: list[sandbox.Grant], scratch: Path, *, is_offline: bool) -> None:
+def _enter(grants: list[sandbox.Grant], scratch: Path, network: Network) -> None:
     """Return in a sandboxed child process. The parent waits for it, and exits."""
     is_root, home = os.geteuid() == 0, Path.home()
+    if not isinstance(network, str):
+        _enter_own_network(network)
     sandbox.unshare_processes()
-    if is_offline:
+    if network == "none":
         sandbox.unshare_network()
     if pid := os.fork():
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
@@ -94,3 +101,11 @@ def _enter(grants: list[sandbox.Grant], scratch: Path, *, is_offline: bool) -> N
     sandbox.enter_namespace(grants, scratch, writable=(home, Path("/tmp"), Path("/dev/shm")))  # noqa: S108 - its own
     sandbox.drop_privileges(["CAP_DAC_OVERRIDE"] if is_root else [])  # under sudo, the project is another user's
     sandbox.end_with_parent()
+
+
+def _enter_own_network(settings: Mapping[str, Any]) -> None:
+    from sextant.images.building._slirp_hook import connect
+
+    with sandbox.as_root():
+        if problem := connect(os.getpid(), dict(settings), unshares=True):
+            raise OSError(problem)

@@ -13,7 +13,7 @@ import signal
 import stat
 import struct
 import sys
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -70,13 +70,34 @@ class Grant:
 
 def unshare_processes() -> None:
     """Give this process' children a PID and an IPC namespace. Without the right to, first enter a user namespace."""
-    uid, gid = os.geteuid(), os.getegid()
     try:
         _call("unshare", _CLONE_NEWPID | _CLONE_NEWIPC)
     except PermissionError:
-        _call("unshare", _CLONE_NEWUSER | _CLONE_NEWPID | _CLONE_NEWIPC)
-        for name, text in (("setgroups", "deny"), ("uid_map", f"{uid} {uid} 1"), ("gid_map", f"{gid} {gid} 1")):
-            Path("/proc/self", name).write_text(text)
+        _enter_user_namespace(os.geteuid(), os.getegid())
+        _call("unshare", _CLONE_NEWPID | _CLONE_NEWIPC)
+
+
+@contextlib.contextmanager
+def as_root() -> Iterator[None]:
+    """Let the programs that the block starts configure new namespaces, if need be as the root of a user namespace."""
+    uid, gid = os.geteuid(), os.getegid()
+    try:
+        _call("unshare", _CLONE_NEWIPC)
+        is_privileged = True
+    except PermissionError:
+        _enter_user_namespace(0, 0)
+        is_privileged = False
+    yield
+    if not is_privileged:
+        _enter_user_namespace(uid, gid)
+
+
+def _enter_user_namespace(uid: int, gid: int) -> None:
+    """Move this process into a new user namespace, in which it has these ids."""
+    maps = {"setgroups": "deny", "uid_map": f"{uid} {os.geteuid()} 1", "gid_map": f"{gid} {os.getegid()} 1"}
+    _call("unshare", _CLONE_NEWUSER)
+    for name, text in maps.items():
+        Path("/proc/self", name).write_text(text)
 
 
 def unshare_network() -> None:

@@ -66,7 +66,7 @@ async def install_dependencies(
         has_hashes = any("--hash" in text for text in (named, *texts.values()))
         for arguments in filter(None, [own, for_tests, wanted] if has_hashes else [own + for_tests + wanted]):
             pip = [*pip_command(), "install", "--no-input", "--progress-bar=off", f"--target={target}", *arguments]
-            command = await asyncio.to_thread(launcher.command, pip, Path(work), target, built=paths)
+            command = await asyncio.to_thread(launcher.pip, pip, Path(work), target, built=paths, env=env)
             try:
                 await _pip_install(command, directory, progress, {**os.environ, **(env or {})}, tools)
             finally:

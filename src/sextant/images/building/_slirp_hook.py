@@ -3,8 +3,8 @@
     python3 -I -S _slirp_hook.py SETTINGS < STATE
 
 It leaves a process behind until the step ends. That runs slirp4netns, which leads to everything but the machine's
-loopback and the ``closed`` ranges, and forwards the ``servers`` of the step's loopback to the machine's. If the
-network cannot be made, the hook fails, and so does the step.
+loopback and the ``closed`` ranges, and forwards the ``servers`` from the same addresses in the step. If the network
+cannot be made, the hook fails, and so does the step. The sandbox of build code calls ``connect`` itself.
 """
 
 import contextlib
@@ -17,6 +17,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
@@ -48,14 +49,16 @@ def _prepare_namespace(namespace: str, settings: dict[str, Any]) -> list[socket.
     """Move the calling thread into the namespace, close its ranges, and return a listener for each server."""
     with Path(namespace).open("rb") as file:
         os.setns(file, os.CLONE_NEWNET)
-    routes = [f"route replace prohibit {cidr}" for cidr in settings["closed"]]
-    if routes:
-        routes += [f"route replace {address} via {_ROUTER}" for address in settings["open"]]
-        script = "\n".join(routes) + "\n"
-        command = [settings["ip"], "-batch", "-"]
-        done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)  # noqa: S603
-        if done.returncode:
-            raise OSError(f"the cluster's addresses cannot be closed: {done.stderr.strip()}")
+    if not settings["ip"]:
+        raise OSError("ip is not installed")
+    lines = [f"route replace prohibit {cidr}" for cidr in settings["closed"]]
+    lines += [f"route replace {address} via {_ROUTER}" for address in settings["open"]]
+    addresses = {address for address, *_ in settings["servers"] if not ip_address(address).is_loopback}
+    lines += [f"address replace {address}/32 dev lo" for address in addresses]
+    command, script = [settings["ip"], "-batch", "-"], "\n".join(lines) + "\n"
+    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)  # noqa: S603
+    if done.returncode:
+        raise OSError(f"the machine's addresses cannot be closed: {done.stderr.strip()}")
     return [socket.create_server((address, port), family=_family(address)) for address, port, *_ in settings["servers"]]
 
 
@@ -114,22 +117,39 @@ def _serve(pid: int, settings: dict[str, Any], report: int) -> None:
         select.select([step], [], [])
 
 
-def main(settings_file: str) -> int:
-    settings, pid = json.loads(Path(settings_file).read_bytes()), json.load(sys.stdin)["pid"]
+def connect(pid: int, settings: dict[str, Any], *, unshares: bool = False) -> str:
+    """Connect the network namespace of the process ``pid`` until that ends. Return why that has failed, or "".
+
+    If the caller ``unshares``, it is that process, and first moves into a new namespace.
+    """
     outcome, report = os.pipe()
+    may_start, holds_start = os.pipe()
     if not os.fork():
-        null = os.open(os.devnull, os.O_RDWR)
-        for stream in range(3):  # the runtime waits until the hook's output is closed
-            os.dup2(null, stream)
-        _serve(pid, settings, report)
-        os._exit(0)
+        try:
+            null = os.open(os.devnull, os.O_RDWR)
+            for stream in range(3):  # the caller's parent waits until the output is closed
+                os.dup2(null, stream)
+            os.close(holds_start)
+            if os.read(may_start, 1):
+                _serve(pid, settings, report)
+        finally:
+            os._exit(0)
     os.close(report)
+    if unshares:
+        os.unshare(os.CLONE_NEWNET)
+    os.write(holds_start, b".")
+    os.close(holds_start)
+    os.close(may_start)
     with os.fdopen(outcome) as file:
         answer = file.read()
-    if answer == _READY:
-        return 0
-    Path(settings["problem"]).write_text(answer or "its helper has ended")
-    return 1
+    return "" if answer == _READY else answer or "its helper has ended"
+
+
+def main(settings_file: str) -> int:
+    settings = json.loads(Path(settings_file).read_bytes())
+    if problem := connect(json.load(sys.stdin)["pid"], settings):
+        Path(settings["problem"]).write_text(problem)
+    return 1 if problem else 0
 
 
 if __name__ == "__main__":

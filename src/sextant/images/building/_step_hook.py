@@ -61,11 +61,14 @@ def _isolate(spec: dict[str, Any], settings: dict[str, Any]) -> None:
 
 def _use_slirps_resolver(mount: dict[str, Any], file: Path) -> None:
     """Mount a copy of the machine's resolv.conf whose name server, which may be on loopback, is slirp4netns."""
-    lines = Path(mount["source"]).read_bytes().splitlines(keepends=True)
-    kept = [line for line in lines if not line.lstrip().startswith(b"nameserver")]
-    file.write_bytes(b"".join([b"nameserver " + _SLIRP_RESOLVER + b"\n", *kept]))
+    file.write_bytes(with_slirps_resolver(Path(mount["source"]).read_bytes()))
     file.chmod(0o644)
     mount["source"] = str(file)
+
+
+def with_slirps_resolver(resolv_conf: bytes) -> bytes:
+    kept = [line for line in resolv_conf.splitlines(keepends=True) if not line.lstrip().startswith(b"nameserver")]
+    return b"".join([b"nameserver " + _SLIRP_RESOLVER + b"\n", *kept])
 
 
 def before_delete(notes: Path) -> None:

@@ -341,6 +341,14 @@ class Dockerfile:
                 variables |= self.assignments(instruction, variables)
             yield replace(instruction, arguments=expand(instruction.arguments, variables, keep=True))
 
+    def downloads(self) -> list[str]:
+        """Return the URLs that the builder itself fetches: those of ``ADD`` and of named contexts."""
+        steps = [step for stage in self.needed_stages() for step in self._expanded(stage) if step.keyword == "ADD"]
+        sources = [path for step in steps for path in paths_of(step)[:-1]]
+        triggers = [trigger.split() for trigger in self.own_triggers()]
+        sources += [word.strip("\"'[],") for keyword, *words in triggers if keyword.upper() == "ADD" for word in words]
+        return [source for source in (*sources, *self.used_contexts().values()) if "://" in source]
+
     def exposed_port(self) -> int:
         """Return the first TCP port that the target stage exposes, or 0."""
         exposing = (step for step in self._expanded(self.final_stage) if step.keyword == "EXPOSE")

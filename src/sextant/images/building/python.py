@@ -91,7 +91,7 @@ def pip_command() -> list[str]:
 
 
 def _pip(arguments: list[str], launcher: Launcher, work: Path, built: list[Path], env: dict[str, str]) -> None:
-    command = launcher.command([*pip_command(), "--quiet", *arguments], work, built=built)
+    command = launcher.pip([*pip_command(), "--quiet", *arguments], work, built=built)
     done = run_blocking(*command, env=os.environ | env, timeout_seconds=None)  # it may compile for long
     if done.returncode:
         raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")

@@ -31,13 +31,20 @@ class Launcher:
         """Ask the user now, if ``command`` would need an approval."""
 
     def command(self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = ()) -> list[str]:
-        """Return the command that runs ``argv``.
+        """Return the command that runs ``argv``, a tool that needs no network.
 
         The tool writes to the ``writable`` directories, of which the first is for temporary files, and builds packages
         in the source folders ``built``.
         """
         del writable, built
         return list(argv)
+
+    def pip(
+        self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = (), env: Mapping[str, str] | None = None
+    ) -> list[str]:
+        """Like ``command``, for an ``argv`` that begins with ``pip_command``. The caller gives pip ``env``."""
+        del env
+        return self.command(argv, *writable, built=built)
 
     def open_source(self, file: Path) -> BinaryIO:
         """Open a file of the project that goes into the image."""

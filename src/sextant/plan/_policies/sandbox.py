@@ -33,7 +33,7 @@ async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -
         grants.append(Grant(tools.home, is_writable=True))
         env = dict.fromkeys(("HOME", "TMPDIR"), str(tools.home))
         python, *launch = launch_command(
-            [str(executable), *arguments], grants, env, tools.work, is_offline=True, limits=resource_limits()
+            [str(executable), *arguments], grants, env, tools.work, passes_variables=False, limits=resource_limits()
         )
         try:
             outcome = await tools.run(python, launch)
