@@ -109,9 +109,9 @@ async def test_random_values_last_as_long_as_the_volumes_and_the_text_around_the
     first = await deploy("one")
     await site.client.delete(SECRETS, "sextant-dev.shop", "default")  # as 0.2.0 leaves a project
     assert await deploy("two?ssl=off") == first
-    assert await site.pipeline.delete() == ["secret/sextant-dev.shop"]
+    assert list(await site.pipeline.delete()) == ["secret/sextant-dev.shop"]
     assert await deploy("three") == first
-    assert await site.pipeline.delete(volumes=True) == []
+    assert list(await site.pipeline.delete(volumes=True)) == []
     assert first.isdisjoint(await deploy("three"))
 
 
@@ -205,7 +205,7 @@ async def test_an_operators_database_hibernates_while_its_project_is_deleted(sit
         assert (live["metadata"]["uid"], live["spec"]) == (uid, database["spec"])
         return live["metadata"].get("annotations")
 
-    assert await site.pipeline.delete() == ["cluster/db"]
+    assert list(await site.pipeline.delete()) == ["cluster/db"]
     assert await annotations() == {"cnpg.io/hibernation": "on"}
     await site.deploy(lambda: [definition, database])
     assert not await annotations()

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.removal import Reason
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.trust.approval import Trust
@@ -69,7 +70,7 @@ async def test_a_replaced_service_comes_back_after_a_failure(client):
     with pytest.raises(DevError, match="was refused"):
         await deploy(client, "shop", service(70000, clusterIP="None"))
     assert (await client.get(SERVICES, "db", "default"))["spec"] == first.obj["spec"]
-    assert await deployer.prune([], everywhere=True) == (["service/db"], [])
+    assert await deployer.prune([], everywhere=True) == (["service/db"], {})
 
 
 async def test_a_kind_that_may_not_be_listed_does_not_stop_the_pruning(client, monkeypatch, caplog):
@@ -82,7 +83,7 @@ async def test_a_kind_that_may_not_be_listed_does_not_stop_the_pruning(client, m
         return await real(self, resource, *arguments, **options)
 
     monkeypatch.setattr(type(client), "list", restricted)
-    assert await Deployer(client, "shop", "default").prune([], everywhere=False) == (["service/db"], [])
+    assert await Deployer(client, "shop", "default").prune([], everywhere=False) == (["service/db"], {})
     assert "none of them is deleted: Secret" in caplog.text
 
 
@@ -126,7 +127,7 @@ async def test_the_claims_of_a_stateful_set_go_only_with_the_volumes_whatever_it
             await deployer.roll_back(applied)
         else:
             _, kept = await deployer.prune([], everywhere=True, volumes=way == "volumes")
-            assert kept == ([] if way == "volumes" else ["persistentvolumeclaim/data-db-0"])
+            assert list(kept) == ([] if way == "volumes" else ["persistentvolumeclaim/data-db-0"])
         await becomes(remaining, {} if way == "volumes" else {"data-db-0": False})
 
 
@@ -161,7 +162,7 @@ async def test_a_stateful_set_stays_until_its_controller_has_given_up_its_claims
     live = await client.get(STATEFULSETS, "db", "default")
     status = {"status": {"observedGeneration": live["metadata"]["generation"]}}
     await client.patch(STATEFULSETS, "db", status, "default", subresource="status")
-    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], [])
+    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], {})
     assert not (await client.get(PERSISTENTVOLUMECLAIMS, "data-db-0", "default"))["metadata"].get("ownerReferences")
 
 
@@ -181,8 +182,8 @@ async def test_an_object_that_would_take_a_claim_with_it_goes_only_with_the_volu
     await create_claim(client, "other", {**owner, "kind": "Unserved", "metadata": {"name": "x", "uid": "x"}})
     if through != "Pod":  # whose claims are ephemeral volumes
         await deployer.roll_back(applied)
-        assert await deployer.prune([], everywhere=True) == ([], ["service/db"])
-    assert await deployer.prune([], everywhere=True, volumes=through != "Pod") == (["service/db"], [])
+        assert await deployer.prune([], everywhere=True) == ([], {"service/db": Reason("it owns a volume claim")})
+    assert await deployer.prune([], everywhere=True, volumes=through != "Pod") == (["service/db"], {})
 
 
 async def test_a_rollback_keeps_the_definition_of_an_object_that_owns_a_claim(client):

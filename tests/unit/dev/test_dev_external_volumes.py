@@ -72,7 +72,7 @@ async def test_deleting_the_volumes_keeps_an_external_one(pipeline, is_old_relea
     await deploy_claims(pipeline, is_old_release=is_old_release)
     if not is_old_release:
         (pipeline.options.directory / "compose.yaml").unlink()
-    assert await pipeline.delete(volumes=True) == ["persistentvolumeclaim/shared"]
+    assert list(await pipeline.delete(volumes=True)) == ["persistentvolumeclaim/shared"]
     claims = (await pipeline.client.list(PERSISTENTVOLUMECLAIMS))["items"]
     assert [meta.name(claim) for claim in claims if "deletionTimestamp" not in claim["metadata"]] == ["shared"]
 
@@ -101,7 +101,7 @@ async def test_an_earlier_releases_external_volume_stays_when_no_file_mounts_it(
     (file := pipeline.options.directory / "compose.yaml").write_text(FILE.replace("shared", external))
     await deploy_claims(pipeline, is_old_release=True)
     file.write_text("services: {db: {image: db, volumes: ['own:/a']}}\nvolumes: {own: {}}")
-    assert await pipeline.delete(volumes=True) == [f"persistentvolumeclaim/{external.replace('_', '-')}"]
+    assert list(await pipeline.delete(volumes=True)) == [f"persistentvolumeclaim/{external.replace('_', '-')}"]
 
 
 async def test_only_a_new_anonymous_volume_ends_with_its_container(pipeline):
@@ -127,7 +127,10 @@ async def test_unmarked_claims_stay_if_the_files_cannot_be_read(pipeline, is_gon
     (file := pipeline.options.directory / "compose.yaml").write_text("services: [")
     if is_gone:
         file.unlink()
-    assert await pipeline.delete(volumes=True) == ["persistentvolumeclaim/shared", "persistentvolumeclaim/shop-own"]
+    assert list(await pipeline.delete(volumes=True)) == [
+        "persistentvolumeclaim/shared",
+        "persistentvolumeclaim/shop-own",
+    ]
 
 
 async def test_a_missing_external_volume_is_refused_with_a_way_to_make_it(pipeline):

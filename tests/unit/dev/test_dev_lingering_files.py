@@ -208,7 +208,7 @@ async def test_a_project_whose_files_may_be_left_is_neither_called_empty_nor_for
     monkeypatch.setattr("sextant.dev._pipeline.pipeline.read_record", AsyncMock(return_value=Record("shop", "default")))
     monkeypatch.setattr("sextant.dev._pipeline.pipeline.delete_record", forget)
     pipeline = AsyncMock(progress=said.append)
-    pipeline._deployer.prune.return_value = [], []
+    pipeline._deployer.prune.return_value = [], {}
     pipeline.data.copy_ended.return_value = is_copied
     await Pipeline.delete(pipeline)
     assert any("has nothing" in line for line in said) == forget.called == is_copied

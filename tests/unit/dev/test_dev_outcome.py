@@ -170,7 +170,7 @@ async def test_a_proxy_without_its_upstream_is_not_ready(tmp_path, monkeypatch, 
 async def test_a_failed_clean_up_is_a_warning(tmp_path):
     target = Mock(layout=Layout(tmp_path), remove_unused_images=AsyncMock(side_effect=NoNodeError("no answer")))
     pipeline = Pipeline(DevOptions(tmp_path, "shop"), target, Mock(), Mock(root=tmp_path))
-    pipeline._deployer = Mock(prune=AsyncMock(return_value=([], [])))
+    pipeline._deployer = Mock(prune=AsyncMock(return_value=([], {})))
     await pipeline.clean_up(Release(Mock(), {}, {}))
     assert pipeline.progress.call_args.args[0].startswith("warning: what earlier versions left")
 

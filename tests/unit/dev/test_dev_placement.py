@@ -12,6 +12,7 @@ import pytest
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Release, read_project
 from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.removal import HOLDS_DATA
 from sextant._project.deploying.target import Target
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
@@ -188,8 +189,8 @@ async def test_volumes_are_deleted_only_on_request_and_include_those_of_stateful
         await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": name}, "spec": spec}, "default")
     deployer, claim = Deployer(client, "shop", "default"), "persistentvolumeclaim/data-db-0"
     await deployer.adopt_claims()
-    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], [claim])
-    assert await deployer.prune([], everywhere=True, volumes=True) == ([claim], [])
+    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], {claim: HOLDS_DATA})
+    assert await deployer.prune([], everywhere=True, volumes=True) == ([claim], {})
 
 
 async def test_an_alias_does_not_lead_to_another_projects_service(placer):
@@ -231,7 +232,7 @@ async def test_an_owner_of_a_claim_is_named_in_a_project_of_manifests_and_a_plai
     target = Target(layout, SimpleNamespace(server="in-process"), "default", is_local=False)
     pipeline = Pipeline(options, target, client, BuildCache(layout.build_cache, layout.runtime, Access(), lines.append))
     await pipeline.clean_up(Release(await read_project(options, "default"), {}, {}))
-    assert lines == ["warning: configmap/db is not used by this version, but keeps running, as it owns a volume claim"]
+    assert lines == ["warning: configmap/db is not used by this version, but stays, as it owns a volume claim"]
 
 
 def with_volume(placer, folder, definition):
@@ -280,7 +281,7 @@ async def test_nothing_is_pruned_while_the_owners_of_claims_are_unknown(client, 
     deployer = Deployer(client, "shop", "default")
     with pytest.raises(DevError, match="cannot tell which objects own a volume claim"):
         await deployer.prune([], everywhere=False)
-    assert await deployer.prune([], everywhere=False, volumes=True) == (["configmap/db"], [])
+    assert await deployer.prune([], everywhere=False, volumes=True) == (["configmap/db"], {})
 
 
 async def test_a_folder_that_cannot_be_reached_has_not_been_moved(placer, monkeypatch):

@@ -5,11 +5,24 @@ import asyncio
 import pytest
 
 from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.networks import join_networks
+from sextant._project.deploying.ownership import Owner
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.records import Record, write_record
+from sextant._project.trust.approval import Trust
+from sextant.api.docker_annotations import NETWORK_LABEL
+from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, ResourceType
+from sextant.client.resources import (
+    CLUSTERROLES,
+    CONFIGMAPS,
+    DEPLOYMENTS,
+    NAMESPACES,
+    PERSISTENTVOLUMECLAIMS,
+    SECRETS,
+    ResourceType,
+)
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
@@ -30,10 +43,7 @@ def obj(api_version, kind, name, **metadata):
 
 
 async def deploy_operator(client, said):
-    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
-    names = {"kind": "Greeting", "plural": "greetings"}
-    spec = {"group": "example.test", "scope": "Namespaced", "names": names, "versions": [version]}
-    definition = obj("apiextensions.k8s.io/v1", "CustomResourceDefinition", "greetings.example.test") | {"spec": spec}
+    definition = definition_of("Greeting", "Namespaced")
     operator = workloads.generate_workload("operator", None)[0]
     operator["metadata"]["namespace"] = "default"
     greeting = obj("example.test/v1", "Greeting", "world", namespace="default", finalizers=["example.test/cleanup"])
@@ -97,3 +107,129 @@ async def test_a_cluster_wide_object_of_0_5_0_goes_only_if_dev_has_made_it(clien
     await client.apply(resource, role, field_manager="sextant-dev")
     await deployer.prune([], everywhere=True)
     assert bool(await find(client, resource, "reader")) == existed
+
+
+RBAC = "rbac.authorization.k8s.io/v1"
+
+
+def definition_of(kind, scope):
+    plural = f"{kind.lower()}s"
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {"group": "example.test", "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}
+    return obj("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.example.test") | {"spec": spec}
+
+
+def reader(group=""):
+    return obj(RBAC, "ClusterRole", "reader") | {
+        "rules": [{"apiGroups": [group], "resources": ["*"], "verbs": ["get"]}]
+    }
+
+
+def owned_by(owner):
+    reference = {key: owner[key] for key in ("apiVersion", "kind")}
+    return [reference | {key: owner["metadata"][key] for key in ("name", "uid")}]
+
+
+async def deploy(client, project, *objects, namespace="default", trust=None):
+    deployer, applied = Deployer(client, project, namespace, trust), []
+    workloads.mark_objects(objects, project)
+    await deployer.apply(objects, applied)
+
+    async def is_served():
+        kinds = {resource.type.kind for resource in (await Discovery(client).mapper()).preferred()}
+        return kinds >= {one["spec"]["names"]["kind"] for one in objects if one["kind"] == "CustomResourceDefinition"}
+
+    await becomes(is_served, True)
+    return deployer, applied
+
+
+def causes(outcome):
+    deleted, spared = outcome
+    return sorted(deleted), {name: reason.cause for name, reason in spared.items()}
+
+
+async def test_a_cluster_wide_custom_object_goes_only_with_the_volumes(client):
+    await deploy(client, "cloud", definition_of("Bucket", "Cluster"))
+    await deploy(client, "shop", obj("example.test/v1", "Bucket", "photos"), reader())
+    deployer, applied = await deploy(client, "shop", obj("example.test/v1", "Bucket", "pictures"))
+    outcome = await deployer.prune(applied, everywhere=False)
+    assert causes(outcome) == (["clusterrole/reader"], {"bucket/photos": "it may hold data"})
+    assert list((await deployer.prune([], everywhere=True))[1]) == ["bucket/photos", "bucket/pictures"]
+    assert await deployer.remove_holders(volumes=False) == {}
+    deleted, spared = await deployer.prune([], everywhere=True, volumes=True)
+    assert ({"bucket/photos", "bucket/pictures"} <= set(deleted), spared) == (True, {})
+
+
+@pytest.mark.parametrize("made", [reader(), obj("v1", "Namespace", "tenant")], ids=lambda made: made["kind"])
+async def test_a_cluster_wide_object_with_copied_labels_is_not_the_projects(client, made):
+    deployer, applied = await deploy(client, "shop", obj("v1", "ConfigMap", "queue", namespace="kube-public"))
+    resource = (await deployer.discovery.resource_of(made)).type
+    metadata = made["metadata"] | {"labels": applied[0].obj["metadata"]["labels"]}
+    await client.apply(resource, made | {"metadata": metadata}, field_manager="operator")
+    assert await deployer.prune([], everywhere=True, volumes=True) == (["configmap/queue"], {})
+    assert await deployer.remove_holders(volumes=True) == {}
+    assert "deletionTimestamp" not in (await client.get(resource, metadata["name"]))["metadata"]
+
+
+@pytest.mark.parametrize("is_owner_gone", [False, True])
+async def test_a_namespace_stays_with_what_a_cluster_wide_object_owns_in_it(client, is_owner_gone):
+    deployer, _ = await deploy(client, "shop", obj("v1", "ConfigMap", "own", namespace="more"))
+    owner = await client.create(CLUSTERROLES, reader())
+    await client.create(SECRETS, {"metadata": {"name": "theirs", "ownerReferences": owned_by(owner)}}, "more")
+    if is_owner_gone:
+        await client.delete(CLUSTERROLES, "reader")
+    await deployer.prune([], everywhere=True)
+    kept = await deployer.remove_holders(volumes=False)
+    assert kept == ({} if is_owner_gone else {"namespace/more": "it holds secret/theirs"})
+
+
+@pytest.mark.parametrize("other", ["blog", "shop"])
+async def test_what_another_project_has_borrowed_stays_until_that_is_deleted(client, other):
+    await deploy(client, "shop", reader(), definition_of("Greeting", "Namespaced"))
+    borrower, applied = await deploy(client, other, reader(), definition_of("Greeting", "Namespaced"), namespace="b")
+    await borrower.prune(applied, everywhere=True)
+    await deploy(client, "shop", reader(), definition_of("Greeting", "Namespaced"))
+    owner = Deployer(client, "shop", "default")
+    cause = f"the project {other} in the namespace b uses it"
+    assert causes(await owner.prune([], everywhere=True, volumes=True)) == ([], {"clusterrole/reader": cause})
+    assert await owner.remove_holders(volumes=True) == {DEFINITION: cause}
+    assert await borrower.prune([], everywhere=True) == ([], {})
+    assert await owner.prune([], everywhere=True) == (["clusterrole/reader"], {})
+    assert await owner.remove_holders(volumes=False) == {}
+
+
+async def test_what_is_adopted_from_another_project_stays_for_that(client):
+    await deploy(client, "shop", reader())
+    adopter, _ = await deploy(client, "blog", reader("apps"), trust=Trust(adopts=True))
+    cause = "the project shop in the namespace default uses it"
+    assert causes(await adopter.prune([], everywhere=True)) == ([], {"clusterrole/reader": cause})
+
+
+@pytest.mark.parametrize("brings", ["definition", "rights", "nothing"])
+async def test_the_operator_stays_with_its_custom_object(client, brings):
+    workload = workloads.generate_workload("main", None)[0]
+    workload["metadata"]["namespace"] = "default"
+    reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "reader"}
+    binding = obj(RBAC, "ClusterRoleBinding", "reader") | {"roleRef": reference}
+    await deploy(client, "shop" if brings == "definition" else "other", definition_of("Greeting", "Namespaced"))
+    greeting = obj("example.test/v1", "Greeting", "world", namespace="default")
+    role = reader("example.test" if brings == "rights" else "apps")
+    deployer, _ = await deploy(client, "shop", greeting, workload, role, binding)
+    metadata = {"name": "data", "ownerReferences": owned_by(await client.get(GREETINGS, "world", "default"))}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": metadata, "spec": spec}, "default")
+    rest = ["clusterrole/reader", "clusterrolebinding/reader", "deployment/main"]
+    deleted, spared = causes(await deployer.prune([], everywhere=True))
+    assert spared.pop("greeting/world") == "it owns a volume claim"
+    if brings == "nothing":
+        assert (deleted, spared) == (rest, {})
+    else:
+        assert (deleted, spared) == ([], dict.fromkeys(rest, "it may belong to the operator of greeting/world"))
+        deleted, spared = await deployer.prune([], everywhere=True, volumes=True)
+        assert (deleted[0], sorted(deleted[1:]), spared) == ("greeting/world", rest, {})
+
+
+async def test_a_namespace_that_was_made_to_join_a_network_goes_with_the_project(client):
+    await join_networks(client, Owner("shop", "new"), {f"{NETWORK_LABEL}front": "shared"})
+    assert await Deployer(client, "shop", "new").remove_holders(volumes=True) == {}
+    assert await find(client, NAMESPACES, "new") is None

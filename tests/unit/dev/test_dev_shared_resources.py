@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from sextant._project.deploying.networks import join_networks, leave_other_networks
+from sextant._project.deploying.ownership import Owner
 from sextant.api.docker_annotations import TWIN_OF
 from sextant.apimachinery import meta
 from sextant.client.cache.indexer import Indexer
@@ -42,7 +43,7 @@ async def test_a_namespace_leaves_the_networks_that_nothing_in_it_is_on():
     left, private, used = (f"networks.sextant.dev/{name}" for name in ("left", "private", "used"))
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         client = cluster.client()
-        await join_networks(client, "shop", dict.fromkeys((left, private, used), "shared"))
+        await join_networks(client, Owner("shop", "shop"), dict.fromkeys((left, private, used), "shared"))
         metadata = {"name": "db", "namespace": "shop", "labels": {used: "shared"}}
         await client.create(SERVICES, {"metadata": metadata, "spec": {"clusterIP": "None"}})
         await leave_other_networks(client, "shop", "shop", {private: "own"})

@@ -7,6 +7,7 @@ from sextant._project.builds.release import read_project
 from sextant._project.deploying import listening
 from sextant._project.deploying.applying import Deployer
 from sextant._project.deploying.ports import Endpoint
+from sextant._project.deploying.removal import HOLDS_DATA
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.image_advice import replaced_images
@@ -66,10 +67,10 @@ async def test_the_claim_of_a_removed_stateful_set_in_another_namespace_stays_th
     await deployer.apply([obj], applied := [])
     await client.create(PERSISTENTVOLUMECLAIMS, volumes.claim("rows-db-0"), "data")
     claims = ["persistentvolumeclaim/rows-db-0"]
-    assert await namesake.prune([], everywhere=True, volumes=True) == ([], [])
-    assert await deployer.prune(applied, everywhere=True) == ([], [])
-    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], claims)
-    assert await deployer.prune([], everywhere=True, volumes=True) == (claims, [])
+    assert await namesake.prune([], everywhere=True, volumes=True) == ([], {})
+    assert await deployer.prune(applied, everywhere=True) == ([], {})
+    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], dict.fromkeys(claims, HOLDS_DATA))
+    assert await deployer.prune([], everywhere=True, volumes=True) == (claims, {})
 
 
 @pytest.mark.parametrize(("image", "count"), [("bitnami/redis:7", 1), ("redis:7", 1), ("redis", 0)])

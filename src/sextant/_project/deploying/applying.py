@@ -6,10 +6,11 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
+from sextant._project.deploying.borrowing import borrow
 from sextant._project.deploying.hibernation import STOP_WITH, declared_switch, is_hibernating, wake
 from sextant._project.deploying.job_files import name_job_files
 from sextant._project.deploying.ownership import FIELD_MANAGER, Owner, Ownership, Standing, is_made_by_dev
-from sextant._project.deploying.removal import Found, Remover
+from sextant._project.deploying.removal import Found, Reason, Remover
 from sextant._project.errors import DevError
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.manifests.workloads import (
@@ -26,13 +27,13 @@ from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
 from sextant.api._workloads.rollout import condition, has_missed_image, is_rolled_out
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import suppress_status
+from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._apply.applier import FIRST_KINDS, Applier
 from sextant.client._apply.journal import REQUEST_ERRORS, RUNS_ONCE, Change, undo
 from sextant.client._apply.pruning import DATA_KINDS, delete_object
 from sextant.client.discovery import Discovery
-from sextant.client.lookup import ensure, find
-from sextant.client.resources import JOBS, NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
+from sextant.client.lookup import find
+from sextant.client.resources import JOBS, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -95,7 +96,7 @@ class Deployer:
         """
         used = {self._namespace, *(obj["metadata"].get("namespace") or self._namespace for obj in objects)}
         for namespace in sorted(used - {obj["metadata"]["name"] for obj in objects if obj["kind"] == "Namespace"}):
-            await ensure(self._client, NAMESPACES, self._owner.new_namespace(namespace))
+            await self._owner.ensure_namespace(self._client, namespace)
         for obj in sorted(objects, key=lambda obj: (obj["kind"] not in FIRST_KINDS, pod_template(obj) is not None)):
             try:
                 resource = await self._applier.resource_of(obj)
@@ -135,6 +136,8 @@ class Deployer:
             await delete_object(self._client, resource, name, namespace, meta.uid(before))
             before = None
         standing = await self.ownership.admit(resource, obj, before) if before else Standing.OWN
+        if before and standing is not Standing.OWN:
+            await self._record_borrower(resource, before, standing)
         if before and standing is Standing.BORROWED:
             applied.append(Applied(resource, before, before, is_borrowed=True))
             return
@@ -158,6 +161,23 @@ class Deployer:
         if before and MISSING_MOUNTS_ANNOTATION in meta.annotations(before):  # the new version has been checked
             patch = {"metadata": {"annotations": {MISSING_MOUNTS_ANNOTATION: None}}}
             await self._client.patch(resource, name, patch, namespace)
+
+    async def _record_borrower(self, resource: ResourceType, live: JSONObject, standing: Standing) -> None:
+        """Note that two projects use a cluster-wide object. If this one adopts it, its former owner is the borrower."""
+        if resource.namespaced or not _project_of(live):
+            return
+        if standing is Standing.BORROWED:
+            borrower = self._owner
+        elif home := meta.labels(live).get(HOME_LABEL):
+            borrower = Owner(_project_of(live), home)
+        else:
+            return
+        try:
+            await borrow(self._client, resource, live, borrower.borrower_label)
+        except StatusError as error:
+            if error.code != HTTPStatus.FORBIDDEN:
+                raise
+            logger.warning("%s will be deleted with the project %s: %s", describe(live), _project_of(live), error)
 
     async def _write(
         self, resource: ResourceType, obj: JSONObject, before: JSONObject | None, applied: list[Applied]
@@ -197,13 +217,13 @@ class Deployer:
 
     async def prune(
         self, keep: Sequence[Applied], *, everywhere: bool, volumes: bool = False, external: Collection[str] = ()
-    ) -> tuple[list[str], list[str]]:
+    ) -> tuple[list[str], dict[str, Reason]]:
         """Delete the project's objects that are not in ``keep``. With ``everywhere``, other namespaces count too.
 
-        Without ``volumes``, volume claims are spared, and so are the objects whose deletion would take one along.
-        If nothing is kept, their operators are asked to stop those.
+        Without ``volumes``, what may hold data is spared, and so is the project's operator for that.
+        If nothing is kept, operators are asked to stop the objects that own a volume claim.
         A claim that is annotated as external, or named in ``external``, is always spared.
-        Return the names of the objects that are gone, and of the spared ones.
+        Return the names of the objects that are gone, and why each of the others is spared.
         """
         uids = {change.obj["metadata"]["uid"] for change in keep}
         await self.adopt_claims(everywhere=everywhere, except_of=uids)
@@ -254,7 +274,10 @@ class Deployer:
 
 
 def _is_deleted_with_project(resource: ResourceType, before: JSONObject | None, standing: Standing) -> bool:
-    """Whether a cluster-wide object gets the label that says so. One that holds others' data stays even if adopted."""
+    """Whether a cluster-wide object will be deleted with the project, which ``HOME_LABEL`` then records.
+
+    An adopted namespace, CRD or PersistentVolume will not, as it may hold other people's data.
+    """
     if before is None or (standing is Standing.OWN and HOME_LABEL in meta.labels(before)):
         return True
     return resource.kind not in DATA_KINDS and (standing is Standing.FOREIGN or is_made_by_dev(before))

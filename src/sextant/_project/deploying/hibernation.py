@@ -41,7 +41,8 @@ async def hibernate(client: RestClient, resource: ResourceType, metadata: JSONOb
     """Ask an object's operator to stop it. Return False if there is no known way."""
     switch = declared_switch(metadata) or _SWITCHES.get((resource.group, resource.kind))
     if switch:
-        await _apply(client, resource, await client.get(resource, metadata["name"], metadata["namespace"]), switch)
+        live = await client.get(resource, metadata["name"], metadata.get("namespace", ""))
+        await _apply(client, resource, live, switch)
     return switch is not None
 
 

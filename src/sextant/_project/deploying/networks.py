@@ -7,13 +7,13 @@ from http import HTTPStatus
 import msgspec
 
 from sextant._docker.objects import Records
+from sextant._project.deploying.ownership import Owner
 from sextant._project.errors import missing_network
 from sextant._project.records import list_records
 from sextant.api._claim_names import object_name
 from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
-from sextant.client.lookup import ensure
 from sextant.client.resources import NAMESPACES, SERVICES
 from sextant.client.rest import RestClient, Selection
 
@@ -38,12 +38,13 @@ async def require_networks(client: RestClient, names: Collection[str]) -> None:
             raise missing_network(name)
 
 
-async def join_networks(client: RestClient, namespace: str, labels: Mapping[str, str]) -> None:
-    """Label the namespace. A network that one of its projects shares stays shared."""
+async def join_networks(client: RestClient, owner: Owner, labels: Mapping[str, str]) -> None:
+    """Label the project's namespace. A network that one of its projects shares stays shared."""
     if not labels:
         return
+    namespace = owner.namespace
     try:
-        await ensure(client, NAMESPACES, {"metadata": {"name": namespace}})
+        await owner.ensure_namespace(client, namespace)
         present = await _networks_of(client, namespace)
         if new := {key: value for key, value in labels.items() if present.get(key) not in (value, SHARED_NETWORK)}:
             await client.patch(NAMESPACES, namespace, {"metadata": {"labels": new}})

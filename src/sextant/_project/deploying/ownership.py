@@ -9,17 +9,19 @@ import copy
 import enum
 from collections.abc import Sequence
 from dataclasses import dataclass
+from http import HTTPStatus
 
+from sextant._project.deploying.borrowing import BORROWERS_MANAGER, borrower_label
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import HOME_LABEL, PROJECT_LABEL, describe
 from sextant._project.trust.approval import Trust
 from sextant.api._containers import is_facade
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
+from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, ResourceType
-from sextant.client.rest import RestClient
+from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, ResourceType
+from sextant.client.rest import RestClient, WriteOptions
 from sextant.foundation.jsonio import JSONObject
 
 FIELD_MANAGER = "sextant-dev"
@@ -45,9 +47,18 @@ class Owner:
         """The labels of its objects outside its namespace."""
         return {PROJECT_LABEL: self.name, HOME_LABEL: self.namespace}
 
-    def new_namespace(self, name: str) -> JSONObject:
-        """Return a namespace that is made for the project."""
-        return {"metadata": {"name": name, "labels": self.labels}}
+    @property
+    def borrower_label(self) -> str:
+        """The key of its label on the cluster-wide objects that it uses, and that are another project's."""
+        return borrower_label(self.name, self.namespace)
+
+    async def ensure_namespace(self, client: RestClient, name: str) -> None:
+        """Create a namespace as the project's own, unless it exists."""
+        if await find(client, NAMESPACES, name):
+            return
+        namespace = {"metadata": {"name": name, "labels": self.labels}}
+        with suppress_status(HTTPStatus.CONFLICT):  # another client has created it meanwhile
+            await client.create(NAMESPACES, namespace, options=WriteOptions(field_manager=FIELD_MANAGER))
 
     def has(self, obj: JSONObject) -> bool:
         """Whether an object has the project's labels. A cluster-wide one of 0.5.0 names no namespace."""
@@ -133,13 +144,13 @@ class Ownership:
 
 
 def is_made_by_dev(obj: JSONObject) -> bool:
-    """Whether a cluster-wide object with a project's label was made or adopted by it, and not just overwritten.
+    """Whether ``dev`` created or adopted a cluster-wide object that has a project's label.
 
-    Up to 0.5.0, only the managers of its fields tell.
+    Releases up to 0.5.0 also put that label on other people's objects. Such an object has further field managers.
     """
     entries = obj["metadata"].get("managedFields") or ()
     managers = {entry.get("manager") for entry in entries if not entry.get("subresource")}
-    return HOME_LABEL in meta.labels(obj) or managers == {FIELD_MANAGER}
+    return HOME_LABEL in meta.labels(obj) or managers - {BORROWERS_MANAGER} == {FIELD_MANAGER}
 
 
 def _key(obj: JSONObject) -> tuple[str, str, str]:

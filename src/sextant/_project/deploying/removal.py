@@ -2,6 +2,7 @@
 
 Custom objects go first, since their operator may be among the others and has to finalize them. Namespaces,
 CustomResourceDefinitions and PersistentVolumes go last, and only with the project, and only if they hold nothing.
+What another project uses stays, and so does what may hold data, unless the volumes are to go too.
 """
 
 import asyncio
@@ -11,6 +12,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import NamedTuple
 
+from sextant._project.deploying.borrowing import borrowers, give_back
 from sextant._project.deploying.hibernation import STOP_WITH, hibernate
 from sextant._project.deploying.ownership import FIELD_MANAGER, Owner, is_made_by_dev
 from sextant._project.deploying.shared_claims import is_lent
@@ -22,8 +24,16 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client._apply.pruning import DATA_KINDS, ClaimsAtRiskError, Pruner, delete_object, release_claims
-from sextant.client.discovery import Discovery
-from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, ResourceType
+from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.lookup import find
+from sextant.client.resources import (
+    CLUSTERROLES,
+    NAMESPACES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    ROLES,
+    ResourceType,
+)
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -33,7 +43,33 @@ logger = logging.getLogger("sextant.dev")
 _BUILT_IN_GROUPS = ("", "apps", "autoscaling", "batch", "policy", "networking.k8s.io", "rbac.authorization.k8s.io")
 _REQUEST_HOOKS = ("admissionregistration.k8s.io", "apiregistration.k8s.io")
 """The groups of objects that make the API server call a workload."""
+_CLUSTER_SETTINGS_GROUPS = (*_REQUEST_HOOKS, "rbac.authorization.k8s.io", "flowcontrol.apiserver.k8s.io")
+_CLASSES = (
+    ("networking.k8s.io", "IngressClass"),
+    ("node.k8s.io", "RuntimeClass"),
+    ("resource.k8s.io", "DeviceClass"),
+    ("scheduling.k8s.io", "PriorityClass"),
+    ("storage.k8s.io", "StorageClass"),
+    ("storage.k8s.io", "VolumeAttributesClass"),
+)
+_SNAPSHOT_GROUPS = ("snapshot.storage.k8s.io", "groupsnapshot.storage.k8s.io")
 _IN_EVERY_NAMESPACE = ("serviceaccount/default", "configmap/kube-root-ca.crt", "configmap/istio-ca-root-cert")
+
+
+class Reason(NamedTuple):
+    """Why an object is not deleted, and what would delete it."""
+
+    cause: str
+    remedy: str = "--volumes deletes it"
+
+    def __str__(self) -> str:
+        return f"{self.cause}: {self.remedy}"
+
+
+HOLDS_DATA = Reason("it holds data")
+_MAY_HOLD_DATA = Reason("it may hold data")
+_OWNS_CLAIM = Reason("it owns a volume claim")
+_BY_HAND = "'sextant delete' removes it"
 
 
 class Found(NamedTuple):
@@ -53,6 +89,10 @@ class Found(NamedTuple):
     @property
     def is_claim(self) -> bool:
         return self.resource.kind == PERSISTENTVOLUMECLAIMS.kind
+
+    @property
+    def is_custom(self) -> bool:
+        return self.resource.group not in _BUILT_IN_GROUPS and not _is_cluster_setting(self.resource)
 
 
 @dataclass(slots=True)
@@ -74,37 +114,48 @@ class Remover:
         return [one for one in found if self.owner.has(one.obj) and _is_applied(one.metadata)]
 
     async def cluster_wide_objects(self) -> list[Found]:
-        """Return the cluster-wide objects with the project's labels. A user who may not list a kind has made none."""
+        """Return the cluster-wide objects that the project has applied. A user who may not list a kind has none."""
         found, _ = await self._list_all("", self._selector, namespaced=False)
-        return [one for one in found if self.owner.has(one.obj) and not one.metadata.get("ownerReferences")]
+        return [one for one in found if self.owner.has(one.obj) and _is_applied(one.metadata)]
 
     async def prune(
         self, kept_uids: Collection[str], external: Collection[str], *, everywhere: bool, volumes: bool
-    ) -> tuple[list[str], list[str]]:
-        """Delete the objects other than ``kept_uids``. Return the names of those that are gone, and that are spared."""
+    ) -> tuple[list[str], dict[str, Reason]]:
+        """Delete the objects other than ``kept_uids``. Return the names of those that are gone, and why others stay."""
         try:
             unused = await self._unused(kept_uids, everywhere=everywhere)
             released = [await release_claims(self.client, *one) for one in unused if not volumes]
             if any(released):  # without an owner, they may be the project's own objects
                 unused = await self._unused(kept_uids, everywhere=everywhere)
             pruner = Pruner(self.client, self.discovery)
-            spared = []
+            spared: dict[str, Reason] = {}
             for turn in sorted(set(map(_turn, unused))):
                 due = [one for one in unused if _turn(one) == turn]
-                staying = [one for one in due if not await self._delete(one, pruner, external, volumes=volumes)]
-                await self._wait_for([one for one in due if one not in staying])
-                for one in staying:
-                    if not (kept_uids or one.is_claim):
+                outcomes = [(one, await self._delete(one, pruner, external, volumes=volumes)) for one in due]
+                await self._wait_for([one for one, reason in outcomes if not reason])
+                spared |= {one.name: reason for one, reason in outcomes if reason}
+                for one, reason in outcomes:
+                    if reason is _OWNS_CLAIM and not kept_uids:
                         await self._stop(one)
-                spared += [one.name for one in staying]
+                staying = [one for one, reason in outcomes if reason and one.is_custom]
+                later = [one for one in unused if _turn(one) > turn]
+                if operated := await self._first_operated(staying, later, kept_uids):
+                    needed = Reason(f"it may belong to the operator of {operated.name}", spared[operated.name].remedy)
+                    return self._deleted, spared | {one.name: HOLDS_DATA if one.is_claim else needed for one in later}
         except ClaimsAtRiskError as error:
             raise DevError(str(error)) from error
+        await self._give_back(kept_uids)
         return self._deleted, spared
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
-        """Delete the project's cluster-wide objects that could hold data, and do not. Say why each other one stays."""
+        """Delete the project's empty namespaces, its CRDs without objects, and its unclaimed PersistentVolumes.
+
+        The last go only with ``volumes``. Return why each cluster-wide object stays that ``prune`` has not named.
+        """
         reasons = {}
         for one in await self.cluster_wide_objects():
+            if one.resource.kind not in DATA_KINDS and await self._is_made(one):
+                continue
             if reason := await self._why_it_stays(one, volumes=volumes):
                 reasons[one.name] = reason
             else:
@@ -136,18 +187,63 @@ class Remover:
             return homes == {self.owner.namespace} and is_made_by_dev(one.obj)
         return False
 
-    async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> bool:
-        """Ask for the deletion of an object and return True, unless data that is to stay would go with it."""
+    async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> Reason | None:
+        """Ask for the deletion of an object, or return why it has to stay."""
         name, uid = one.metadata["name"], one.metadata["uid"]
+        if cause := self._use_by_others(one):
+            return Reason(cause, "repeat the command once that project is deleted")
         if not volumes:
-            return not await pruner.prune(*one)
+            if _may_hold_data(one.resource):
+                return _MAY_HOLD_DATA
+            if await pruner.prune(*one):
+                return HOLDS_DATA if one.is_claim else _OWNS_CLAIM
+            return None
         if one.is_claim:
-            is_external = name in external or meta.annotations(one.obj).get(EXTERNAL_ANNOTATION) == "true"
-            if is_external or await is_lent(self.client, uid):
-                return False
+            if name in external or meta.annotations(one.obj).get(EXTERNAL_ANNOTATION) == "true":
+                return Reason("it may be external", _BY_HAND)
+            if await is_lent(self.client, uid):
+                return Reason("another project mounts it", _BY_HAND)
         with suppress_status(HTTPStatus.CONFLICT):  # it is gone, and someone else's object has its name
             await delete_object(self.client, one.resource, name, meta.namespace(one.obj), uid)
-        return True
+        return None
+
+    async def _first_operated(
+        self, custom: Sequence[Found], unused: Sequence[Found], kept_uids: Collection[str]
+    ) -> Found | None:
+        """Return one of the ``custom`` objects whose operator may be among the ``unused`` ones.
+
+        An operator comes with the definition of its kind, or with the rights to that kind's group.
+        """
+        if not (custom and unused):
+            return None
+        dropped = {one.name for one in await self.cluster_wide_objects() if one.metadata["uid"] not in kept_uids}
+        bindings = (one for one in unused if one.resource.kind in ("RoleBinding", "ClusterRoleBinding"))
+        groups = {group for binding in bindings for group in await self._granted_groups(binding)}
+        for one in custom:
+            definition = f"customresourcedefinition/{one.resource.plural}.{one.resource.group}"
+            if definition in dropped or groups & {one.resource.group, "*"}:
+                return one
+        return None
+
+    async def _granted_groups(self, binding: Found) -> list[str]:
+        """Return the API groups to which a role binding gives rights; ``*`` stands for all, or for unknown ones."""
+        namespace = meta.namespace(binding.obj)
+        with suppress_status(HTTPStatus.FORBIDDEN):
+            live = await find(self.client, binding.resource, binding.metadata["name"], namespace)
+            if live is None:
+                return []
+            resource = ROLES if live["roleRef"]["kind"] == ROLES.kind else CLUSTERROLES
+            role = await find(self.client, resource, live["roleRef"]["name"], namespace if resource.namespaced else "")
+            return [group for rule in (role or {}).get("rules") or () for group in rule.get("apiGroups") or ()]
+        return ["*"]
+
+    async def _give_back(self, kept_uids: Collection[str]) -> None:
+        """Stop borrowing the cluster-wide objects other than ``kept_uids``."""
+        borrowed, _ = await self._list_all("", self.owner.borrower_label, namespaced=False)
+        for one in borrowed:
+            if one.metadata["uid"] not in kept_uids:
+                with suppress_status(HTTPStatus.NOT_FOUND):
+                    await give_back(self.client, one.resource, one.obj, self.owner.borrower_label)
 
     async def _wait_for(self, deleted: Sequence[Found]) -> None:
         """Report each object once it is gone. Raise if one stays, so that what may have to finalize it stays too."""
@@ -183,21 +279,47 @@ class Remover:
         name = one.metadata["name"]
         if HOME_LABEL not in meta.labels(one.obj):
             return "it may be older than the project"
+        if cause := self._use_by_others(one):
+            return cause
         if one.resource.kind == NAMESPACES.kind:
             found, unlisted = await self._list_all(name, "", namespaced=True)
-            lasting = [other.name for other in found if _lasts(other)]
+            lasting = [other.name for other in found if await self._lasts(other)]
             if lasting:
                 return f"it holds {lasting[0]}"
             return f"it may hold a {unlisted[0]}" if unlisted else ""
         obj = await self.client.get(one.resource, name)
         if one.resource.kind == PERSISTENTVOLUMES.kind:
             return "" if volumes and not await self._is_claimed(obj) else "it holds data"
-        if one.resource.kind not in DATA_KINDS:
-            return "it owns a volume claim"
         served = (resource.type for resource in (await self.discovery.mapper()).preferred())
         defined = next((kind for kind in served if f"{kind.plural}.{kind.group}" == name), None)
         is_unused = defined is not None and await self._list(defined, "", "") == []
         return "" if is_unused else f"objects of the kind {obj['spec']['names']['kind']} may depend on it"
+
+    def _use_by_others(self, one: Found) -> str:
+        """Say which other project has borrowed an object, or return ""."""
+        others = borrowers(one.obj, except_of=self.owner.borrower_label)
+        return f"the project {others[0]} uses it" if others else ""
+
+    async def _lasts(self, one: Found) -> bool:
+        """Whether an object would stay in its namespace, and somebody could miss it."""
+        if one.is_claim:
+            return True
+        if owners := meta.owner_references(one.obj):
+            return any([await self._is_lasting_cluster_wide(owner) for owner in owners])
+        return one.resource.kind != "Endpoints" and one.name not in _IN_EVERY_NAMESPACE
+
+    async def _is_lasting_cluster_wide(self, owner: JSONObject) -> bool:
+        """Whether an owner reference may lead to a cluster-wide object that is not being deleted."""
+        try:
+            resource = (await self.discovery.resource_of(owner)).type
+        except UnknownResourceError:
+            return True
+        if resource.namespaced:  # it is gone, or is judged as one of the namespace's objects
+            return False
+        with suppress_status(HTTPStatus.FORBIDDEN):
+            live = await find(self.client, resource, owner["name"])
+            return live is not None and meta.uid(live) == owner["uid"] and not meta.deletion_timestamp(live)
+        return True
 
     async def _is_claimed(self, volume: JSONObject) -> bool:
         claims = (await self.client.list(PERSISTENTVOLUMECLAIMS))["items"] or ()
@@ -238,16 +360,20 @@ def _is_applied(metadata: JSONObject) -> bool:
     return FIELD_MANAGER in managers and not metadata.get("ownerReferences")
 
 
-def _lasts(one: Found) -> bool:
-    """Whether an object would stay in its namespace, and somebody could miss it."""
-    is_derived = bool(one.metadata.get("ownerReferences")) or one.resource.kind == "Endpoints"
-    return one.is_claim or not (is_derived or one.name in _IN_EVERY_NAMESPACE)
+def _is_cluster_setting(resource: ResourceType) -> bool:
+    """Whether a kind only configures the cluster, so that applying its manifest again restores all of it."""
+    return resource.group in _CLUSTER_SETTINGS_GROUPS or (resource.group, resource.kind) in _CLASSES
+
+
+def _may_hold_data(resource: ResourceType) -> bool:
+    """Whether an object may stand for data outside the volume claims, as a cloud's bucket or a snapshot does."""
+    return resource.group in _SNAPSHOT_GROUPS or not (resource.namespaced or _is_cluster_setting(resource))
 
 
 def _turn(one: Found) -> int:
     """Order deletions: custom objects, hooks that would outlast their server, the rest, and claims once unmounted."""
     if one.resource.group in _REQUEST_HOOKS:
         return 1
-    if one.resource.group not in _BUILT_IN_GROUPS:
+    if one.is_custom:
         return 0
     return 3 if one.is_claim else 2

@@ -22,6 +22,7 @@ from sextant._project.copy_back.salvaged import SalvagedFiles
 from sextant._project.deploying.applying import Deployer
 from sextant._project.deploying.networks import join_networks, leave_other_networks, require_networks
 from sextant._project.deploying.node_support import check_node_support
+from sextant._project.deploying.ownership import Owner
 from sextant._project.deploying.ports import (
     LocalPorts,
     expose,
@@ -232,7 +233,8 @@ class ProjectPipeline(abc.ABC):
             await self._follow_claims(release, objects)
             await self._pulls.prepare(objects, built)
             await self._remove_containers(keeps_files=True)
-            await join_networks(self.client, self.target.namespace, release.project.contents.compose.namespace_labels)
+            owner = Owner(self.options.name, self.target.namespace)
+            await join_networks(self.client, owner, release.project.contents.compose.namespace_labels)
             await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]

@@ -31,7 +31,7 @@ from sextant.api._projects import resource_name
 from sextant.api.docker_annotations import DNS_ALIASES, listed_names
 from sextant.apimachinery import meta
 from sextant.client.discovery import Discovery, UnknownResourceError
-from sextant.client.lookup import ensure, find
+from sextant.client.lookup import find
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICES, ResourceType
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
@@ -126,7 +126,7 @@ class Placer:
                 raise _refusal(f"{reference}, and {conflict}", self._namespace, self._options)
             if own:
                 await delete_record(self._client, own)
-        await ensure(self._client, NAMESPACES, Owner(name, record.namespace).new_namespace(record.namespace))
+        await Owner(name, record.namespace).ensure_namespace(self._client, record.namespace)
         record = replace(record, folder=self._folder, object_names=frozenset(objects))
         # With Compose's name, what 0.2.0's `dev --name` has made would look like a project of `compose -p`.
         is_named_by_dev = (

@@ -420,8 +420,7 @@ async def _run(
 
 
 async def _delete(pipeline: "Pipeline", *, volumes: bool) -> None:
-    reason = "it may be external: 'sextant delete' removes it" if volumes else "it holds data: --volumes deletes it"
-    for name in await pipeline.delete(volumes=volumes):
+    for name, reason in (await pipeline.delete(volumes=volumes)).items():
         show(f"kept {name}, as {reason}", err=True)
     for name, why in (await pipeline.remove_holders(volumes=volumes)).items():
         show(f"kept {name}, as {why}: 'sextant delete' removes it", err=True)

@@ -24,6 +24,7 @@ from sextant._project.deploying.ports import (
     is_forwarded,
     reachable_ports,
 )
+from sextant._project.deploying.removal import HOLDS_DATA, Reason
 from sextant._project.deploying.rollout import Rollout
 from sextant._project.deploying.target import Target
 from sextant._project.deploying.upstreams import explain_missing_upstream
@@ -213,17 +214,17 @@ class Pipeline(ProjectPipeline):
             self._warn_once(f"{name} is not used by this version, and keeps its data" for name in claims)
         if release:
             self._warn_once(
-                f"{name} is not used by this version, but keeps running, as it owns a volume claim"
-                for name in kept
+                f"{name} is not used by this version, but stays, as {reason.cause}"
+                for name, reason in kept.items()
                 if name not in claims
             )
             applied = (obj for change in release.applied for obj in (change.obj, change.before) if obj)
             images = [container["image"] for obj in applied for container in workloads.containers_of(obj)]
             await self.target.remove_unused_images(list(release.artifacts), keep=images)
-        return kept
+        return list(kept)
 
-    async def delete(self, *, volumes: bool = False) -> list[str]:
-        """Delete the project, with ``volumes`` its claims too, except external ones. Return those that are kept.
+    async def delete(self, *, volumes: bool = False) -> dict[str, Reason]:
+        """Delete the project, with ``volumes`` its claims too, except external ones. Return what is kept, and why.
 
         Its record stays while it has volumes or uncopied files, and without ``volumes`` while it has its own
         namespace, so that the next run finds them.
@@ -252,7 +253,7 @@ class Pipeline(ProjectPipeline):
             await delete_record(self.client, record)
         if volumes and not kept:
             await self._generated.forget()
-        return kept if volumes else [*kept, *await self._generated.stored_in()]
+        return kept if volumes else kept | dict.fromkeys(await self._generated.stored_in(), HOLDS_DATA)
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """After ``delete``, remove empty namespaces and the like. Return why other cluster-wide objects stay."""

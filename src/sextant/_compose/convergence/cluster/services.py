@@ -19,6 +19,7 @@ from sextant._compose.engine.project import Project
 from sextant._compose.labels import WORKLOAD
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.deploying.networks import join_networks, leave_other_networks
+from sextant._project.deploying.ownership import Owner
 from sextant._project.workloads.isolation import network_policies
 from sextant.api import _facades, _projects
 from sextant.api._containers import DROPPED_ANNOTATION, FACADE_LABEL, is_facade
@@ -59,7 +60,7 @@ async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids:
         if served in names and live["spec"].get("clusterIP") != "None":
             await _delete(session, SERVICES, live)
     networks = labels_of_networks(document, session.definition.services)
-    await join_networks(client, namespace, networks)
+    await join_networks(client, Owner(project, namespace), networks)
     policies = network_policies(document, session.definition.services)
 
     async def apply(resource: ResourceType, obj: JSONObject) -> JSONObject:

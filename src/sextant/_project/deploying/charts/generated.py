@@ -21,8 +21,8 @@ from sextant.api._projects import PROJECT_LABEL, RECORD_PREFIX
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
-from sextant.client.lookup import ensure, find
-from sextant.client.resources import NAMESPACES, SECRETS
+from sextant.client.lookup import find
+from sextant.client.resources import SECRETS
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 
@@ -127,7 +127,7 @@ class GeneratedValues:
         data = {"version": _VERSION, "values": msgspec.json.encode(values).decode()}
         secret = {"apiVersion": "v1", "kind": SECRETS.kind, "metadata": metadata, "stringData": data}
         with suppress_status(HTTPStatus.FORBIDDEN):
-            await ensure(self._client, NAMESPACES, Owner(self._project, self._namespace).new_namespace(self._namespace))
+            await Owner(self._project, self._namespace).ensure_namespace(self._client, self._namespace)
             await self._client.apply(SECRETS, secret, field_manager=_FIELD_MANAGER, force=True)
             return True
         return False
