@@ -8,6 +8,7 @@ import pytest
 from sextant.foundation.netns import open_socket
 from sextant.node.net._own_ports import own_ports_chain
 from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant.runtime.net.hostfirewall import accept_unmarked
 from tests.support.hosts import caller_seen, listening, mock_program, needs_own_host, new_netns, on_own_host, sh, uplink
 from tests.support.peers import needs_peer
 
@@ -74,6 +75,10 @@ async def check_pods_pass(directory: Path, start_firewall: str, listing: str, of
             assert caller_seen(Path("/proc/thread-self/ns/net"), pod_address, listener)
         sh(start_firewall)
         await network.pass_firewall()
+    await accept_unmarked("cni0")
+    assert reaches(client, "10.88.0.1", 5432), "as 0.5.0 expects after a rollback"
+    await network.pass_firewall()
+    assert not reaches(client, "10.88.0.1", 5432)
     once = sh(listing)
     await network.pass_firewall()
     assert sh(listing) == once

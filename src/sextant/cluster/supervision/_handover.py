@@ -18,6 +18,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import SupervisorLock, supervisor_pid
 from sextant.cluster.supervision import _code_copies, _trial, _upgrade_journal, _upgrade_worker
+from sextant.cluster.supervision._earlier_firewall import prepare_firewall_for
 from sextant.cluster.supervision._upgrade_journal import Build, Phase
 from sextant.cluster.supervision.running_code import running_fingerprint
 from sextant.foundation._periodic import every
@@ -201,5 +202,6 @@ def _environment_of_worker(layout: Layout) -> dict[str, str]:
 
 
 def _execute(layout: Layout, build: Build, arguments: list[str], environment: dict[str, str]) -> NoReturn:
+    prepare_firewall_for(layout, build)
     command = [build.python, "-P", "-m", "sextant", *arguments]
     os.execve(build.python, command, _code_copies.environment_for(layout, build.fingerprint, environment))  # noqa: S606 - our own command

@@ -12,6 +12,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
 from sextant.cluster.supervision import _upgrade_journal
 from sextant.cluster.supervision._code_copies import environment_for
+from sextant.cluster.supervision._earlier_firewall import prepare_firewall_for
 from sextant.cluster.supervision._handover import can_start
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
 from sextant.cluster.supervision._upgrade_worker import POLL_SECONDS, pid_file
@@ -42,14 +43,14 @@ class Machine:
         if journal.wanted.fingerprint != journal.plan.installed and supervisor_pid(self._layout) is not None:
             remove_facades(self._layout)
         if not journal.plan.old.python or supervisor_pid(self._layout) is None:
-            stop_systems(self._layout)
+            self._stop(journal)
             return
         try:
             self._hand_over(journal)
         except SextantError:
             if journal.phase is not Phase.RETURNING:
                 raise
-            stop_systems(self._layout)  # the new supervisor hangs
+            self._stop(journal)  # the new supervisor hangs
 
     def require_ready(self, journal: Journal) -> None:
         """Start the cluster if it is stopped, and raise unless it becomes ready on the wanted build."""
@@ -59,6 +60,10 @@ class Machine:
         if running_fingerprint(self._layout) != journal.wanted.fingerprint:
             raise SextantError(f"the cluster has started on another build than {journal.wanted}")
         asyncio.run(checks.require_ready(self._layout, journal.plan.expected))
+
+    def _stop(self, journal: Journal) -> None:
+        stop_systems(self._layout)
+        prepare_firewall_for(self._layout, journal.wanted)
 
     def _hand_over(self, journal: Journal) -> None:
         self._wait_for_handover()

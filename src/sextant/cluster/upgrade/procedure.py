@@ -21,6 +21,7 @@ from sextant.cluster.settings import ClusterSettings, supervisor_pid
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
 from sextant.cluster.supervision import _upgrade_journal, _upgrade_worker, backups
 from sextant.cluster.supervision._code_copies import ensure_copy, sync_copies
+from sextant.cluster.supervision._earlier_firewall import prepare_firewall_for
 from sextant.cluster.supervision._handover import can_start, running_build
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan, own_build
 from sextant.cluster.supervision.process_status import missing_systems
@@ -99,6 +100,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         sync_copies(layout)
         with _upgrade_worker.without_worker(layout):
             _upgrade_journal.record(layout, Plan(journal.wanted, earlier, own, earlier), Phase.DONE)
+        prepare_firewall_for(layout, earlier)
         _engine_leftovers.warn_of_facades(layout)
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
@@ -171,6 +173,7 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
             _stop_containers(layout, earlier)
             _engine_leftovers.remove_facades(layout)
         stop_systems(layout)
+        prepare_firewall_for(layout, earlier)
         if _upgrade_journal.is_under_way(layout):
             _upgrade_journal.discard(layout)
     for line in put_back_previous(layout):

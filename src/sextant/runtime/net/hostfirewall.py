@@ -69,6 +69,31 @@ async def take_back(bridge: str, run: Run = run_program) -> None:
     await _remove_guard(bridge, run)
 
 
+async def accept_unmarked(bridge: str, run: Run = run_program) -> None:
+    """Accept all packets of ``bridge`` where ``let_through`` has accepted the marked ones, as 0.5.0 and earlier do.
+
+    No packet is dropped meanwhile, and the next ``let_through`` undoes it.
+
+    Raises:
+        OSError: the firewall refuses the change.
+
+    """
+    interface, name = f'iifname "{bridge}"', _iptables_name(bridge)
+    rules = await _listing("INPUT", run) if find_program("nft") else ""
+    for handle in _handles_of_marked(bridge, rules):
+        await _change(run, "nft", f"replace rule ip filter INPUT handle {handle} {interface} counter accept")
+    marked = f"INPUT -i {name} {_MARK_MATCH} -j ACCEPT"
+    if f"-A {marked}" in await _legacy_rules(run):
+        for change in (f"-I INPUT -i {name} -j ACCEPT", f"-D {marked}"):
+            await _change(run, "iptables-legacy", "-w", *change.split())
+    await _remove_guard(bridge, run)
+
+
+def _handles_of_marked(bridge: str, listing: str) -> list[str]:
+    """Return the handles of the rules in an nft listing that accept the marked packets of ``bridge``."""
+    return re.findall(rf'iifname "{re.escape(bridge)}" .*mark.* accept # handle (\d+)', listing)
+
+
 def _iptables_name(bridge: str) -> str:
     """Return an interface's name for iptables and firewalld, whose wildcard is ``+``."""
     return bridge.replace("*", "+")
@@ -150,7 +175,7 @@ async def _accept_marked_in_nft(bridge: str, run: Run) -> bool:
     if not find_program("nft") or not _REFUSES_THE_REST.search(rules := await _listing("INPUT", run)):
         return False
     interface = f'iifname "{bridge}"'
-    if re.search(rf"{re.escape(interface)} .*mark.* accept #", rules):
+    if _handles_of_marked(bridge, rules):
         return False
     # An older iptables cannot read nft's own match of a mark, and would save the rule without it.
     iptables, rule = find_program("iptables-nft"), f"-i {_iptables_name(bridge)} {_MARK_MATCH} -j ACCEPT"
