@@ -73,6 +73,13 @@ def test_what_holds_no_data_is_not_named(cli, data, tmp_path):
     assert cli("backup", "b.tar").code == 0
 
 
+def test_a_folder_of_the_users_in_the_data_directory_is_named(cli, data):
+    (folder := data.root / "pgdata").mkdir()
+    store(data, pod("db", host(folder)), pod("shipper", host(data.logs)))
+    result = cli("backup", "b.tar")
+    assert (result.code, warnings(result)) == (4, [f"warning: the backup lacks '{folder}' of the pod shop/db"])
+
+
 def test_each_written_place_is_named_until_it_is_accepted(cli, data, capsys):
     store(
         data,

@@ -2,7 +2,7 @@
 
 import posixpath
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -36,13 +36,17 @@ class _Use(NamedTuple):
     writer: str
 
 
-def left_out_folders(layout: Layout, stored: list[KeyValue]) -> list[str]:
-    """Describe each place that one of the ``stored`` objects mounts writably, and that may hold data."""
+def left_out_folders(layout: Layout, stored: list[KeyValue], own_paths: Iterable[str]) -> list[str]:
+    """Describe each place that one of the ``stored`` objects mounts writably, and that may hold data.
+
+    The ``own_paths`` of the data directory do not count: they are saved, or Sextant makes them again.
+    """
     writers: dict[str, str] = {}
     for pair in sorted(stored, key=lambda pair: pair.key):
         for use in _uses(layout, pair):
             writers.setdefault(posixpath.normpath(use.place), use.writer)
-    skipped = [str(layout.root), str(layout.root.resolve()), *(accepted_paths(layout) if writers else ())]
+    skipped = [str(root / name) for name in own_paths for root in (layout.root, layout.root.resolve())]
+    skipped += accepted_paths(layout) if writers else ()
     places = (place for place in sorted(writers) if not is_within(place, skipped) and _may_hold_data(place))
     return [f"{place!r} of {writers[place]}" for place in places]
 

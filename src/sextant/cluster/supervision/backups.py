@@ -242,7 +242,7 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> list[st
 def left_out_data(layout: Layout, outcome: Outcome) -> list[str]:
     """Describe the volumes and host folders that the captured objects use, and that the capture lacks."""
     volumes = left_out_volumes(layout, outcome.needs.volumes, outcome.volumes)
-    return [*volumes, *left_out_folders(layout, outcome.needs.writers)]
+    return [*volumes, *left_out_folders(layout, outcome.needs.writers, (*kept_paths(layout), *KNOWN))]
 
 
 def _destination_of(layout: Layout, file: IO[bytes]) -> os.stat_result | None:
