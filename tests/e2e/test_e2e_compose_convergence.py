@@ -140,6 +140,51 @@ def test_a_changed_network_keeps_its_containers_and_a_changed_volume_its_data(co
     assert compose("exec db ls /data").out == ""
 
 
+def test_a_subnet_that_cannot_be_had_stops_nothing(compose):
+    def define(subnet):
+        compose.define(top={"networks": {"default": {"ipam": {"config": [{"subnet": subnet}]}}}}, db=service())
+
+    def started():
+        return engine_of(compose).get(f"/containers/{compose.name}-db-1/json")["State"]["StartedAt"]
+
+    define("172.28.1.0/24")
+    compose("up -d")
+    before = started()
+    for subnet in ("10.0.0.0/8", "128.0.0.0/1"):  # the second contains the present one
+        define(subnet)
+        assert f"network default cannot get the subnet {subnet}" in compose("up -d", code=1).err
+        assert (compose.states(), started()) == ({"db": "running"}, before)
+    define("172.28.0.0/22")
+    compose("up -d -t0")
+    own = [one for one in engine_of(compose).get("/networks") if one["Name"].startswith(compose.name)]
+    assert [one["IPAM"]["Config"][0]["Subnet"] for one in own] == ["172.28.0.0/22"]
+
+
+def test_any_port_replaces_no_container_and_holds_until_down(compose):
+    first, second = service(ports=["5093:80"]), service(ports=["5093:81"])
+    compose.define(a=first)
+    compose("up -d")
+    compose("exec a touch /kept")
+    compose("stop -t0")
+    compose.define(a=first, b=second)
+    compose("up -d b")
+    assert "--any-port" in compose("up -d", code=1).err
+    assert "in place of 5093" in compose("--any-port up -d").err
+    compose("stop -t0 a")
+    compose.define(a=first, b=second, c=service(ports=["5093:82"]))
+    assert "Recreate" not in compose("up -d").err
+    assert (compose("exec a ls /kept").lines, set(compose.states().values())) == (["/kept"], {"running"})
+    compose("down -t0")
+    assert "--any-port" in compose("up -d", code=1).err
+
+
+def test_the_yes_of_up_grants_no_privileges(compose):
+    compose.define(db=service(cap_add=["SYS_ADMIN"]))
+    for line in ("--strict up -d -y", "up -d -y", "create -y"):
+        assert "for lack of an approval" in compose(line, code=1).err
+    assert compose.states() == {}
+
+
 def test_a_container_is_replaced_with_the_one_whose_network_it_shares(compose):
     web = service("echo $$X >/tmp/index.html; exec httpd -f -h /tmp", environment=["X"], volumes=["/v"])
     compose.define(web=web, side=service(network_mode="service:web", volumes_from=["web"]), worker=service())

@@ -42,9 +42,7 @@ class Creation:
     scale: Annotated[
         tuple[str, ...], Flag("--scale", "Run this many replicas; repeatable.", "SERVICE=NUMBER", needs_file=True)
     ] = ()
-    yes: Annotated[bool, Flag("-y --yes", "Approve privileges, and keep a volume whose definition has changed.")] = (
-        False
-    )
+    yes: Annotated[bool, Flag("-y --yes", "Keep a volume whose definition has changed, without asking.")] = False
     services: Services = ()
 
     # Of these, only ``up`` has flags.

@@ -49,6 +49,11 @@ def warnings(service: str, container: dict[str, Any]) -> list[str]:
     return [f"{service} {note}" for note in _report(container).get("Notes", ())]
 
 
+def accepts_any(container: dict[str, Any]) -> bool:
+    """Whether a listed container takes a spare port for one that cannot be had."""
+    return bool((container.get("Sextant") or {}).get("Ports", {}).get("AnyPort"))
+
+
 def can_return(container: dict[str, Any]) -> bool:
     """Whether a port that was in use at the container's start is free now, so that a restart would get it."""
     return any(_is_free(port) for port in _report(container).get("InUse", ()))

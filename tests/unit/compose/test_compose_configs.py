@@ -138,7 +138,7 @@ def test_only_with_any_port_may_the_engine_choose_another(project):
     places = (Place("shop", "dev-shop", project.data, any_port=any_port) for any_port in (False, True))
     exact, movable = (plan_project(definition, place, ["a"]).services["a"] for place in places)
     assert ("AnyPort" in exact.extension["Ports"], movable.extension["Ports"]["AnyPort"]) == (False, True)
-    assert exact.hash != movable.hash
+    assert exact.hash == movable.hash
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Any
 
@@ -100,7 +100,6 @@ def _opened(
     elif settings.all_resources and not limit and isinstance(creation, UpOptions | CreateOptions):
         limit = Limit.ALL_RESOURCES
     need = Need.CREATE if creation.no_start else need
-    settings = replace(settings, approves_all=settings.approves_all or creation.yes)
     with open_project(settings, creation.services, need, limit, watched=creation if watches else None) as backend:
         project = backend.project
         project.output.shows_builds = not creation.quiet_build

@@ -71,9 +71,8 @@ def _plan_service(draft: Draft) -> None:
     published = ports.extension(place.data_directory, place.namespace, place.project, resource_name(plan.key))
     uses_host_ips = published["UsesHostIps"] and "PortBindings" in plan.host_config
     hashed = [documents, names, plan.container_name(1), draft.file_digests, uses_host_ips]
-    if place.any_port and "PortBindings" in plan.host_config:
+    if place.any_port:
         published["AnyPort"] = True
-        hashed.append("AnyPort")
     plan.hash = digest(hashed)
     shared = network_labels(draft.document, plan.networks.keys() & shared_keys(draft.document, "networks"))
     plan.extension |= {"Ports": published, "PodLabels": {PROJECT_LABEL: place.project, **shared}}

@@ -82,7 +82,7 @@ class Convergence:
 
             project.place = reserve_names(project)
             self._existing = project.containers(all=True, one_offs=True)  # a moved folder has only now got its record
-        self._plan = plan_project(self._definition, _place(project), names)
+        self._plan = plan_project(self._definition, _place(project, self._existing), names)
         self._images = Images(project, self._definition, self._plan.services, creation)
         self._networks = Networks(project, self._plan.networks)
         self._volumes = Volumes(project, self._plan.volumes)
@@ -109,6 +109,8 @@ class Convergence:
         surplus = (one for change in changes.values() for one in change.surplus)
         self._duplicates = {(one.service, one.number) for one in surplus if one.docker_folder}
         self._networks.create_missing()
+        self._networks.require_replaceable()
+        self._allow_any_port()
         remove_containers(project, list(users.values()), self._creation.timeout)
         for key in replaced_volumes:
             self._volumes.remove(key)
@@ -354,6 +356,13 @@ class Convergence:
                 with ignoring(NOT_FOUND, CONFLICT):  # it is inherited
                     self._project.engine.delete(f"/volumes/{name}")
 
+    def _allow_any_port(self) -> None:
+        """Pass ``--any-port`` on to the existing containers, which need not be replaced for it."""
+        for container in self._existing if self._project.settings.any_port else ():
+            if container.place and not ports.accepts_any(container.summary):
+                with ignoring(NOT_FOUND):
+                    self._project.engine.post(f"{container.path}/update", {"anyPort": True}, body={})
+
     def _settle(self, container: Container, *, is_chosen: bool) -> None:
         """Give a container its final name and its present networks, also if an earlier command was interrupted."""
         with ignoring(NOT_FOUND, CONFLICT):  # it was an orphan, or one still has the name
@@ -384,11 +393,11 @@ def _parents(plan: ServicePlan) -> set[str]:
     return {text.split(":")[1] for text in _shared(plan.host_config) if text.startswith("service:")}
 
 
-def _place(project: Project) -> Place:
+def _place(project: Project, existing: Sequence[Container]) -> Place:
+    """Return where a project runs. Its ``existing`` containers remember an earlier ``--any-port``."""
     assert project.place is not None
     is_rootless = project.layout.keeper_lock.exists() and any(
         "rootless" in option for option in project.engine.get("/info")["SecurityOptions"] or ()
     )
-    return Place(
-        *project.place, project.layout.root, is_rootless, project.settings.is_strict, project.settings.any_port
-    )
+    any_port = project.settings.any_port or any(ports.accepts_any(one.summary) for one in existing)
+    return Place(*project.place, project.layout.root, is_rootless, project.settings.is_strict, any_port)

@@ -1,12 +1,14 @@
 """Finds, creates, replaces and removes a project's networks."""
 
-from collections.abc import Mapping
+import secrets
+from collections.abc import Iterable, Mapping
+from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
 from sextant._compose import labels
 from sextant._compose.convergence.names import with_suffix
 from sextant._compose.convergence.stopping import stop_containers
-from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
+from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers, place_of
 from sextant._compose.errors import RefusalError
 from sextant._compose.threads import in_parallel
@@ -51,17 +53,40 @@ class Networks:
             if name not in self._live:
                 self._create(key)
 
+    def require_replaceable(self) -> None:
+        """Raise unless each network whose settings have changed can be replaced. Nothing is stopped for that."""
+        freed: set[str] = set()
+        for key in filter(self._has_changed, self._plans):
+            members = _members(list_containers(self._project.engine), self.names[key])
+            if not all(map(self._project.has, members)):
+                raise RefusalError(
+                    f"network {key} cannot get its new settings, as other projects' containers are on it"
+                )
+            freed |= _subnets(self._live[self.names[key]])
+            try:
+                self._try_subnets(key, freed)
+            except EngineError as error:
+                wanted = ", ".join(sorted(_subnets(self._plans[key].body)))
+                raise RefusalError(
+                    f"network {key} cannot get the subnet {wanted}, so no container is changed: {error.message}\n"
+                    "Choose another subnet, or take ipam and the fixed addresses out with !reset in an override file"
+                ) from error
+
+    def _try_subnets(self, key: str, freed: Iterable[str]) -> None:
+        """Have the engine create and remove a network for what a plan needs beyond the subnets that are ``freed``."""
+        engine, body = self._project.engine, self._plans[key].body
+        for pool in (body.get("IPAM") or {}).get("Config") or ():
+            for part in _parts_outside(pool["Subnet"], freed):
+                name = f"{self.names[key]}-trial-{secrets.token_hex(4)}"
+                trial = pool if part == pool["Subnet"] else {"Subnet": part}
+                engine.post("/networks/create", body=body | {"Name": name, "IPAM": {"Config": [trial]}})
+                engine.delete(f"/networks/{name}")
+
     def replace_changed(self, grace_seconds: int | None) -> bool:
         """Replace the networks whose settings have changed, which stops their containers. Return whether any were."""
         changed = list(filter(self._has_changed, self._plans))
         for key in changed:
-            members = _members(list_containers(self._project.engine), self.names[key])
-            if all(map(self._project.has, members)):
-                self._replace(key, members, grace_seconds)
-            else:
-                raise RefusalError(
-                    f"network {key} cannot get its new settings, as other projects' containers are on it"
-                )
+            self._replace(key, _members(list_containers(self._project.engine), self.names[key]), grace_seconds)
         return bool(changed)
 
     def reconnect(self, container: Container) -> None:
@@ -146,3 +171,15 @@ def _members(containers: list[Container], network: str) -> list[Container]:
 
 def _subnets(network: JSONObject) -> set[str]:
     return {pool["Subnet"] for pool in (network.get("IPAM") or {}).get("Config") or ()}
+
+
+def _parts_outside(subnet: str, others: Iterable[str]) -> list[str]:
+    """Return the subnets that cover what ``others`` leave of ``subnet``. A malformed one is left to the engine."""
+    try:
+        parts = [IPv4Network(subnet)]
+    except ValueError:
+        return [subnet]
+    for other in map(IPv4Network, others):
+        apart = [part for part in parts if not part.overlaps(other)]
+        parts = apart + [rest for part in parts if part.supernet_of(other) for rest in part.address_exclude(other)]
+    return list(map(str, parts))

@@ -143,7 +143,7 @@ async def rename(call: Call) -> Reply:
 @ROUTES.on("POST", "/containers/{name}/update")
 async def update(call: Call) -> Reply:
     changes = parse_update(await call.json_body())
-    warnings = await call.engine.containers.update(call.name, changes)
+    warnings = await call.engine.containers.update(call.name, changes, allows_any_port=call.flag("anyPort"))
     return json_reply({"Warnings": warnings or None})
 
 

@@ -54,8 +54,11 @@ class Containers:
             del self._store.names[old_name]
             self._store.emit(container, "rename", oldName=f"/{old_name}")
 
-    async def update(self, term: str, changes: JSONObject) -> list[str]:
-        """Change a container's limits and restart policy, and return the warnings."""
+    async def update(self, term: str, changes: JSONObject, *, allows_any_port: bool = False) -> list[str]:
+        """Change a container's limits and restart policy, and return the warnings.
+
+        With ``allows_any_port``, a project's container accepts spare ports from now on.
+        """
         machine.validate_cpus(changes)
         container = self._store.get(term)
         async with self._store.lock(container):
@@ -71,6 +74,8 @@ class Containers:
                 if sandbox := self._store.sandbox(container):
                     pods.weigh(self._daemon, sandbox, updated["CpuShares"])
             container.host_config = updated
+            if allows_any_port and container.extension:
+                container.extension.ports.any_port = True
             await self._store.checkpoint(container)
             self._store.emit(container, "update")
         return warnings
