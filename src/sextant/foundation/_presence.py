@@ -4,6 +4,7 @@ The methods of ``pathlib`` with these names return False for every error, such a
 and its ``glob`` and ``rglob`` skip a folder that they cannot list.
 """
 
+import contextlib
 import errno
 import stat
 from collections.abc import Iterator
@@ -78,6 +79,23 @@ def entries(folder: Path, pattern: str = "*") -> list[Path]:
 
     """
     return sorted(path for path in folder.iterdir() if path.match(pattern)) if is_dir(folder) else []
+
+
+def glob(folder: Path, pattern: str) -> list[Path]:
+    """Return what matches a ``pattern`` of several levels, sorted. Unlike ``walk``, it enters no other folder.
+
+    Raises:
+        OSError: a folder on the way cannot be listed or searched.
+
+    """
+    name, _, rest = pattern.partition("/")
+    found = []
+    if set(name).isdisjoint("*?["):
+        found = [folder / name] if exists(folder / name) else []
+    else:
+        with contextlib.suppress(FileNotFoundError):  # it has just been removed
+            found = entries(folder, name)
+    return [path for parent in found for path in glob(parent, rest)] if rest else found
 
 
 def walk(folder: Path) -> Iterator[Path]:

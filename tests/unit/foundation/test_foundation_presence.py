@@ -46,3 +46,11 @@ def test_a_closed_folder_is_an_error():
                 list(_presence.walk(top))
             with pytest.raises(ConfigError, match=r"a\.yaml: Permission denied"):
                 _presence.has_settings(top / "closed/a.yaml")
+
+
+def test_a_pattern_of_several_levels_matches_as_in_pathlib(tmp_path):
+    for name in ("1/in/a.json", "1/in/b.txt", "2/in", "3", "x/in/c.json", "4/in/d.json"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    for pattern in ("[0-9]/in/*.json", "*/in", "1/in/a.json", "absent/*", "*"):
+        assert _presence.glob(tmp_path, pattern) == sorted(tmp_path.glob(pattern))

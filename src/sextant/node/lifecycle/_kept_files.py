@@ -100,7 +100,7 @@ class KeptFiles:
         self._unwanted_sweeps: dict[str, int] = {}
         self.retained: set[str] = set()
         """The UIDs of the pods whose workers have left their sandboxes here."""
-        for file in self._root.glob(f"*/{_RECORD}"):
+        for file in _presence.glob(self._root, f"*/{_RECORD}"):
             try:
                 self._records[file.parent.name] = msgspec.json.decode(file.read_bytes(), type=_Record)
             except msgspec.DecodeError as error:

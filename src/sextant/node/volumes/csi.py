@@ -183,7 +183,7 @@ class CSIVolumes:
         return str(path)
 
     def _recorded_volumes(self, uid: str = "*") -> Iterator[tuple[Path, JSONObject]]:
-        for file in self._pods.glob(f"{uid}/{_IN_POD}/*/{_VOLUME_DATA}"):
+        for file in _presence.glob(self._pods, f"{uid}/{_IN_POD}/*/{_VOLUME_DATA}"):
             try:
                 yield file, orjson.loads(file.read_bytes())
             except FileNotFoundError:

@@ -4,6 +4,7 @@ import os
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from sextant.foundation import _presence
 from sextant.foundation.deferred import DeferredModule
 from sextant.runtime.plugins.graph import Context
 from sextant.wire.http.h2.fields import RequestHead
@@ -30,7 +31,7 @@ class LazyAPI:
 
     async def recover(self) -> None:
         """Load the API now if it has tasks to watch, or records, which keep garbage collection from their referents."""
-        if os.access(self._context.config.task_root, os.F_OK) or any(self._directory.glob("v*/*/*.json")):
+        if os.access(self._context.config.task_root, os.F_OK) or _presence.glob(self._directory, "v*/*/*.json"):
             await self.loaded.recover()
 
     def route(self, cri: StreamHandler) -> StreamHandler:

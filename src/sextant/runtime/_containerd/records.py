@@ -116,7 +116,7 @@ class Records:
     """All tables. A namespace comes into being with its first record, and its own record has the namespace ""."""
 
     def __init__(self, directory: Path) -> None:
-        if unknown := [path for path in directory.glob("v[0-9]*") if path.name != _VERSION]:
+        if unknown := [path for path in _presence.entries(directory, "v[0-9]*") if path.name != _VERSION]:
             raise FailedPreconditionError(f"{unknown[0]} is of a later format: this release reads {_VERSION}")
         self._directory = directory / _VERSION
         self.tables: dict[str, Table] = {}

@@ -68,7 +68,7 @@ def _read(directory: Path) -> Snapshot | None:
 def read_snapshots(directory: Path, kind: str) -> dict[str, Snapshot]:
     """Return, by key, the snapshots of one ``kind`` in the directory of a snapshotter that may be changing it."""
     snapshots = {}
-    for metadata in directory.glob("[0-9]*/meta.json"):
+    for metadata in _presence.glob(directory, "[0-9]*/meta.json"):
         with contextlib.suppress(FileNotFoundError):
             if (snapshot := _read(metadata.parent)) and snapshot.kind == kind:
                 snapshots[snapshot.key] = snapshot
@@ -78,7 +78,7 @@ def read_snapshots(directory: Path, kind: str) -> dict[str, Snapshot]:
 def has_native_snapshots(directory: Path) -> bool:
     """Whether the native snapshotter has left a writable snapshot, whose files an overlay would hide."""
     roots = (directory / str(snapshot.number) / "rootfs" for snapshot in read_snapshots(directory, "active").values())
-    return any(not root.is_mount() and any(root.glob("*")) for root in roots)
+    return any(not root.is_mount() and _presence.entries(root) for root in roots)
 
 
 def _is_unfinished(directory: Path) -> bool:
@@ -110,7 +110,7 @@ class Snapshotter:
 
     def _undo_commits(self) -> None:
         """Give writable snapshots back the files that an interrupted ``commit`` had moved to an unfinished layer."""
-        for note in self.directory.glob("[0-9]*/committing"):
+        for note in _presence.glob(self.directory, "[0-9]*/committing"):
             snapshot, name = _read(note.parent), note.read_text()
             moved = self.directory / name / "fs"
             if (

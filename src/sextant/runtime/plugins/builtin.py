@@ -7,6 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program
 from sextant.foundation.registry import Deps, Factory, Registry, Stability
@@ -139,7 +140,7 @@ def _crun(_: JSONObject, deps: Deps) -> Runc:
     if not (program := find_program("crun")):
         raise SkipPlugin("crun is not installed")
     root = context.config.root / "handlers" / "crun"
-    has_containers = any(root.glob("*/status"))  # they keep their runtime, whatever a new container does
+    has_containers = bool(_presence.glob(root, "*/status"))  # they keep their runtime, whatever a new one does
     if context.findings.crun_problem and not has_containers:
         raise SkipPlugin(context.findings.crun_problem)
     return Crun(program, root, context.cgroups)

@@ -53,7 +53,7 @@ class Salvage:
 
     def wanted_layers(self) -> list[str]:
         """Return the keys of the layers that are asked for, while the runtime does not run."""
-        containers = State(self._folder.parent).containers if any(self._folder.glob("*")) else {}
+        containers = State(self._folder.parent).containers if _presence.entries(self._folder) else {}
         return [container.snapshot_key for container in containers.values() if self.is_asked_for(container)]
 
     def require_room(self, container: Container) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from sextant.cri.annotations import KEPT_LAYER
+from sextant.foundation import _presence
 from sextant.runtime.errors import AlreadyExistsError, NotFoundError
 from sextant.runtime.image.snapshots import KEPT_PREFIX
 from sextant.runtime.pods.events import EventHub
@@ -103,7 +104,7 @@ class State:
         self._container_records = RecordStore(root / "state" / "containers", is_durable=False)
         self.sandboxes = {key: Sandbox(**document) for key, document in self._sandbox_records.load()}
         self.containers = {key: Container(**document) for key, document in self._container_records.load()}
-        self.has_lost_records = any((root / "state").glob("*/*.damaged"))
+        self.has_lost_records = bool(_presence.glob(root / "state", "*/*.damaged"))
         """Whether some could not be read, as after a power loss."""
         self.events = EventHub()
         for container in self.containers.values():

@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.trees import remove_path
 from sextant.runtime._containerd.daemon import Daemon
 from sextant.runtime.errors import FailedPreconditionError
@@ -24,7 +25,7 @@ class Bundles:
 
     def existing(self) -> list[list[str]]:
         """List the namespace and id of each bundle."""
-        return [path.name.split("+", 1) for path in self._directory.glob("*+*")]
+        return [path.name.split("+", 1) for path in _presence.entries(self._directory, "*+*")]
 
     def make(self, bundle: Path) -> None:
         nearest = next(parent for parent in bundle.parents if os.access(parent, os.F_OK))
