@@ -305,10 +305,10 @@ def test_a_project_keeps_its_moved_port_and_its_callers_when_it_leaves_workloads
     (tmp_path / "pod.json").write_text(json.dumps(pod))
     sextant(f"create -n {name} -f pod.json")
     try:
-        sextant("compose up -d", has_workloads=True)
+        sextant("compose --any-port up -d", has_workloads=True)
         moved = int(sextant(f"compose port {name}-web 80").rpartition(":")[2])
         sextant("compose down")
-        sextant("compose up -d")
+        sextant("compose --any-port up -d")
         until(lambda: moved != 8008 and site.is_served(8008) and site.is_served(moved))
         namespace = site.engine.inspect(f"{name}-{name}-web-1")["Sextant"]["Namespace"]
         script = f"for one in web open; do nc -w 3 {name}-$one.{namespace} 80 -e true && echo $one; done; :"

@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from sextant._project.deploying.ports import LocalPorts, expose
+from sextant._project.errors import DevError
 from sextant.api._projects import PUBLISHES_ANNOTATION
 from sextant.api.hostports import LOOPBACK, Claim
 from sextant.client import resources as r
@@ -59,10 +60,10 @@ def deploy(tmp_path, monkeypatch):
     monkeypatch.setattr("sextant._project.deploying.ports.require_free", lambda *_: None)
     ownership, live = Ownership(port_table(ClusterSettings(), Layout(tmp_path))), []
 
-    def deploy(keys="image: x", target=5000, *, is_exact=True):
+    def deploy(keys="image: x", target=5000, *, is_exact=True, any_port=False):
         options = options_of(tmp_path / "shop", f"web: {{{keys}, ports: ['5000:{target}']}}", is_exact=is_exact)
         objects = options.contents().compose.objects
-        [endpoint] = expose(objects, {}, LocalPorts(live, "shop", ownership=ownership), None)
+        [endpoint] = expose(objects, {}, LocalPorts(live, "shop", ownership=ownership, any_port=any_port), None)
         live[:] = [obj for obj in objects if obj["kind"] == "Service"]
         return endpoint.port
 
@@ -74,7 +75,8 @@ def test_compose_borrows_the_port_and_dev_leaves_it_there(deploy):
 
 
 def test_a_project_of_dev_keeps_its_other_port(deploy):
-    assert [deploy(is_exact=False), deploy(is_exact=False), deploy(), deploy()] == [8080] * 4
+    ports = [deploy(is_exact=is_exact, any_port=True) for is_exact in (False, False, True, True)]
+    assert ports == [8080] * 4
 
 
 @pytest.mark.parametrize(
@@ -87,8 +89,10 @@ def test_a_project_of_dev_keeps_its_other_port(deploy):
         ("image: registry.example.com/web, environment: [REGISTRY_URL=x]", 5000, 5000),
     ],
 )
-def test_a_service_that_would_be_refused_there_gets_another_port(deploy, keys, target, port):
-    assert deploy(keys, target) == port
+def test_a_service_that_would_be_refused_there_moves_only_with_any_port(deploy, keys, target, port):
+    with pytest.raises(DevError, match="--any-port") if port != 5000 else contextlib.nullcontext():
+        deploy(keys, target)
+    assert deploy(keys, target, any_port=True) == port
 
 
 @contextlib.asynccontextmanager
