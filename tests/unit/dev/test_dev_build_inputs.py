@@ -84,11 +84,26 @@ async def test_a_compose_build_gets_the_projects_secrets_and_approved_ssh_source
     compose = find_contents(shop, "shop", (), Boundary.of(shop)).compose
     [source], [unmet] = compose.sources, compose.unmet
     assert "the build secret outside" in unmet.problem
-    secrets = (await build(source)).secrets
-    assert (secrets.values, secrets.ssh) == ({"own": b"one", "token": b"two"}, {})
-    assert (await build(source, {"default": "/named"})).secrets.ssh == {"default": "/named"}
+    with pytest.raises(DevError, match=r"asks for your SSH agent, which is not approved.*--yes"):
+        await build(source)
+    named = {"default": "/named", "deploy": "/other"}
+    secrets = (await build(source, named)).secrets
+    assert (secrets.values, secrets.ssh) == ({"own": b"one", "token": b"two"}, named)
     granted = (await build(source, approves_all=True)).secrets.ssh
     assert (granted["default"], granted["deploy"].rpartition("/")[2]) == (f"{shop}/agent", "key")
+
+
+async def test_as_in_docker_an_unset_variable_is_an_empty_secret_and_a_missing_agent_fails_the_build(shop, monkeypatch):
+    service = "services: {web: {build: {context: ., secrets: [token], ssh: [default]}}}"
+    fill(
+        shop, {"compose.yaml": service + "\nsecrets: {token: {environment: SHOP_TOKEN}}", "Dockerfile": "FROM scratch"}
+    )
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+    compose = find_contents(shop, "shop", (), Boundary.of(shop)).compose
+    [source], [] = compose.sources, compose.unmet
+    with pytest.raises(DevError, match="needs an agent, and SSH_AUTH_SOCK is not set"):
+        await build(source, approves_all=True)
+    assert (await build(source, {"default": "/named"})).secrets.values == {"token": b""}
 
 
 @pytest.mark.parametrize(("is_strict", "answer"), [(False, False), (True, True)])

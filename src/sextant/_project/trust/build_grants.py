@@ -29,13 +29,20 @@ async def may_use_logins(dockerfile: str, sandbox: BuildSandbox | None, cache: B
 async def granted_ssh(
     wanted: Mapping[str, str], given: Mapping[str, str], sandbox: BuildSandbox | None
 ) -> dict[str, str]:
-    """Return the SSH sources that the user has ``given``, and those ``wanted`` by the project that are approved."""
-    granted = dict(given)
-    for name, paths in wanted.items():
+    """Return the SSH sources that the user has ``given``, and the others that are ``wanted`` by the project.
+
+    Raises:
+        DevError: one of the latter is not there, or is not approved.
+
+    """
+    needed = {name: paths for name, paths in wanted.items() if name not in given}
+    _require_ssh(needed)
+    for paths in needed.values():
         what = "your SSH agent" if paths == os.environ.get("SSH_AUTH_SOCK") else f"the SSH keys of {paths!r}"
-        if name not in given and (sandbox is None or await sandbox.approver.permits(f"log in with {what}")):
-            granted[name] = paths
-    return granted
+        if sandbox and not await sandbox.approver.permits(f"log in with {what}"):
+            remedy = f"answer at a terminal, or add {sandbox.approver.trust.yes_flag}"
+            raise DevError(f"build.ssh asks for {what}, which is not approved: {remedy}")
+    return {**needed, **given}
 
 
 def with_copied_keys(sources: Mapping[str, str], boundary: Boundary, work: Path) -> dict[str, str]:
@@ -52,19 +59,30 @@ def with_copied_keys(sources: Mapping[str, str], boundary: Boundary, work: Path)
 
 
 def parse_ssh(entries: Iterable[str]) -> dict[str, str]:
-    """Return the paths of each ``ID[=PATH,...]`` by its id. The default is the agent of this shell.
+    """Return the ``ssh_sources`` of a command line.
 
     Raises:
         DevError: there is no agent, or a path does not exist.
 
     """
+    sources = ssh_sources(entries)
+    _require_ssh(sources)
+    return sources
+
+
+def ssh_sources(entries: Iterable[str]) -> dict[str, str]:
+    """Return the paths of each ``ID[=PATH,...]`` by its id. The default is the agent of this shell, or else ""."""
     sources = {}
     for name, _, listed in (entry.partition("=") for entry in entries):
-        paths = [os.path.realpath(path) for path in listed.split(",") if path] or [os.environ.get("SSH_AUTH_SOCK", "")]
-        for path in paths:
-            if not path:
-                raise DevError(f"the SSH source {name} needs an agent, and SSH_AUTH_SOCK is not set")
+        paths = [os.path.realpath(path) for path in listed.split(",") if path]
+        sources[name or "default"] = ",".join(paths) or os.environ.get("SSH_AUTH_SOCK", "")
+    return sources
+
+
+def _require_ssh(sources: Mapping[str, str]) -> None:
+    for name, paths in sources.items():
+        if not paths:
+            raise DevError(f"the SSH source {name} needs an agent, and SSH_AUTH_SOCK is not set")
+        for path in paths.split(","):
             if not os.access(path, os.R_OK):
                 raise DevError(f"the SSH source {name} needs {path}, which is missing or unreadable")
-        sources[name or "default"] = ",".join(paths)
-    return sources

@@ -1,6 +1,6 @@
 """Reads a service's ``build.secrets`` and ``build.ssh``.
 
-An unset variable or an absent SSH agent is left out with a warning, as the Dockerfile says if a step requires it.
+As in Docker Compose, an unset variable gives an empty secret, and an absent SSH agent fails only a build that runs.
 """
 
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 from sextant._project.compose_file.loading import Model
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import Boundary
-from sextant._project.trust.build_grants import parse_ssh
+from sextant._project.trust.build_grants import ssh_sources
 from sextant._project.workloads.service import Service
 from sextant.images.building._secrets import BuildSecrets
 
@@ -18,32 +18,25 @@ _MAX_BYTES = 1 << 20
 
 def take_secrets(service: Service, model: Model, boundary: Boundary) -> BuildSecrets:
     values: dict[str, bytes] = {}
-    ssh: dict[str, str] = {}
     for entry in service.take("build.secrets", ()):
         key = entry.pop("source")
         name = entry.pop("target", "") or key
         variable = model.document["secrets"][key].get("environment")
         if variable and variable not in model.variables:
-            service.warn(f"ignoring the build secret {key}: the variable {variable} is not set", "build.secrets")
-            continue
+            service.warn(f"the build secret {key} is empty: the variable {variable} is not set", "build.secrets")
         try:
             values[name] = _read(key, model, boundary)
         except DevError as error:
             service.refuse(f"the build secret {key}: {error}", "build.secrets")
         if entry:  # as in Docker, where the Dockerfile's mount has the owner and the mode
             service.warn(f"ignoring build.secrets.{', build.secrets.'.join(sorted(entry))}", "build.secrets")
-    for entry in service.take("build.ssh", ()):
-        try:
-            ssh |= parse_ssh([entry])
-        except DevError as error:
-            service.warn(f"ignoring build.ssh: {error}", "build.ssh")
-    return BuildSecrets(values, ssh)
+    return BuildSecrets(values, ssh_sources(service.take("build.ssh", ())))
 
 
 def _read(key: str, model: Model, boundary: Boundary) -> bytes:
     definition = model.document["secrets"][key]
     if variable := definition.get("environment"):
-        return os.fsencode(model.variables[variable])
+        return os.fsencode(model.variables.get(variable, ""))
     if "file" not in definition:
         raise DevError("it is external")
     path = Path(definition["file"])
