@@ -56,10 +56,10 @@ class Project:
         assert done.code == 0, done.err
         return done.lines[-1]
 
-    def failure(self, *flags, env=None):
+    def failure(self, *flags, env=None, code=1):
         before = self.objects()
         done = self.dev("--once", *flags, env=env)
-        assert (done.code, done.out) == (1, ""), done.err
+        assert (done.code, done.out) == (code, ""), done.err
         assert "Traceback (most recent call last):" not in done.err.splitlines()
         assert self.objects() == before
         assert not list(self.cluster.data_dir.glob("build-cache/*/work-*"))

@@ -45,7 +45,7 @@ class ComposeProject(Project):
 
     def once_unasked(self):
         """Deploy a project whose writable bind mounts only ``--strict`` wants approved, and return its URL."""
-        assert "for lack of an approval of deployment/web" in self.failure("--strict")
+        assert "for lack of an approval of deployment/web" in self.failure("--strict", code=2)
         done = self.dev("--once")
         assert (done.code, "approval" in done.err, "asks for the host" in done.err) == (0, False, False), done.err
         return done.lines[-1]

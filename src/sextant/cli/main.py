@@ -294,6 +294,7 @@ def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     import traceback
 
     from sextant.cli.errors import explain
+    from sextant.foundation._consent import exit_code_of
     from sextant.foundation._platform.terminals import has_reader_left
 
     closed_pipe = OSError if is_windows() else BrokenPipeError  # Windows reports EINVAL
@@ -306,7 +307,7 @@ def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     if not (text or is_linux()) and cli.verb in COMMANDS.keys() - PORTABLE_VERBS:
         text = f"error: {error}; 'sextant {cli.verb}' is supported only on Linux: run it in {way_to_linux()}"
     show(text or f"error: unexpected {type(error).__name__}: {error} (-v shows where)", err=True)
-    sys.exit(exit_codes.FAILURE)
+    sys.exit(exit_code_of(error))
 
 
 def wants_traceback(arguments: list[str]) -> bool:

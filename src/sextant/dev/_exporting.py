@@ -27,7 +27,7 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
     The ``project`` must have been read for another cluster than the local one. With a ``registry``, the built images
     are named in it.
     """
-    require_demands(project.contents.compose, project.objects)
+    require_demands(project.contents.compose, project.objects, is_local=False, outcome="nothing is printed")
     objects, notes = copy.deepcopy(project.objects), [*project.warnings, *project.contents.compose.notes]
     own = set(map(workloads.describe, objects))
     for source in (source for source in project.sources if not workloads.users_of(source.name, project.objects)):

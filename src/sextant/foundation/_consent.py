@@ -7,7 +7,9 @@ import threading
 
 import click
 
+from sextant.foundation import exit_codes
 from sextant.foundation._platform.terminals import is_terminal
+from sextant.foundation.errors import SextantError
 from sextant.foundation.terminal import escape_terminal
 
 
@@ -21,6 +23,21 @@ class UnansweredError(click.UsageError):
     def refusal(self, remedy: str) -> str:
         """Return the message with another remedy, for a command that takes the consent elsewhere."""
         return f"there is no terminal to ask whether {self._subject}: {remedy}"
+
+
+class NoConsentError(SextantError):
+    """A library's question got no yes. The command ends with the code that ``require_consent`` would give."""
+
+    def __init__(self, message: str, *, was_asked: bool) -> None:
+        super().__init__(message)
+        self.was_asked = was_asked
+
+
+def exit_code_of(error: Exception) -> int:
+    """Return the exit code of a command that ends with an error, which may be the lack of a consent."""
+    if isinstance(error, NoConsentError):
+        return exit_codes.INTERRUPTED if error.was_asked else exit_codes.USAGE
+    return exit_codes.FAILURE
 
 
 def can_ask() -> bool:

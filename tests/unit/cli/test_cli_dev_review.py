@@ -89,10 +89,10 @@ def test_without_a_terminal_a_binding_needs_yes_and_ends_with_the_project(projec
     project.write(binding(project.name))
     named = f"warning: clusterrolebinding/{project.name} is cluster-wide, and grants cluster-admin to ServiceAccount"
     refused = project.dev("--once")
-    assert (refused.code, named in refused.err, "add --yes" in refused.err) == (1, True, True)
+    assert (refused.code, named in refused.err, "add --yes" in refused.err) == (2, True, True)
     assert not project.is_bound()
     assert (project.dev("--once", "--yes").code, project.is_bound()) == (0, True)
-    assert project.dev("--once").code == 1
+    assert project.dev("--once").code == 2
     deleted = project.dev("--delete")
     assert (f"deleted clusterrolebinding/{project.name}" in deleted.err, project.is_bound()) == (True, False)
 
@@ -112,7 +112,7 @@ def test_somebody_elses_secret_is_neither_overwritten_nor_deleted_until_it_is_ad
 
     project.write(obj("v1", "ConfigMap", "a"), obj("v1", "Secret", "db", other, stringData={"password": "changeme"}))
     refused = project.dev("--once", "--yes")
-    assert (refused.code, f"secret/db in {other}" in refused.err, "--adopt" in refused.err) == (1, True, True)
+    assert (refused.code, f"secret/db in {other}" in refused.err, "--adopt" in refused.err) == (2, True, True)
     assert project.kube("get", "configmap", "a", "-n", project.name).code == 1, "nothing is applied"
     assert (project.dev("--delete").code, password()) == (0, b"only-copy")
     assert (project.dev("--once", "--adopt").code, password()) == (0, b"changeme")
@@ -136,12 +136,12 @@ def test_a_cluster_wide_object_of_others_is_used_as_it_is_or_refused(project, tm
 @pytest.mark.ci
 def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
     project.write(binding(project.name))
-    assert (project.at_terminal(b"\n"), project.is_bound()) == ((1, True), False)
+    assert (project.at_terminal(b"\n"), project.is_bound()) == ((130, True), False)
     assert (project.at_terminal(b"y\n"), project.is_bound()) == ((0, True), True)
     assert [path.name for path in project.folder.iterdir()] == ["objects.json"]
     assert project.dev("--once").code == 0
     project.write(binding(project.name) | {"subjects": [{"kind": "Group", "name": "others"}]})
-    assert project.dev("--once").code == 1
+    assert project.dev("--once").code == 2
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
 def test_what_needs_approval(project, manifest, reason):
     project.write(manifest)
     refused = project.dev("--once", "--adopt")
-    assert (refused.code, reason in refused.err, "nothing is applied" in refused.err) == (1, True, True), refused.err
+    assert (refused.code, reason in refused.err, "nothing is applied" in refused.err) == (2, True, True), refused.err
 
 
 def test_a_cluster_role_is_named_with_its_verbs(project):

@@ -317,14 +317,14 @@ def test_an_unchanged_up_imports_nothing_slow():
 def test_a_workload_does_not_run_without_its_isolation(project, text):
     translation = translate_model(project.define(text, "  b: {image: vpn, cap_add: [NET_ADMIN]}").model)
     with pytest.raises(DevError, match="service a is not started, as it would lack the isolation"):
-        require_demands(translation, translation.objects)
+        require_demands(translation, translation.objects, is_local=True)
 
 
 def test_a_workload_does_not_run_on_internal_networks_alone(project):
     rest = "  b: {image: x, networks: [back, default]}\nnetworks: {back: {internal: true}}"
     translation = translate_model(project.define("networks: [back]", rest).model)
     with pytest.raises(DevError, match=r"\Aservice a is not started.*networks that are all internal[^\n]*\Z"):
-        require_demands(translation, translation.objects)
+        require_demands(translation, translation.objects, is_local=True)
 
 
 def test_a_workload_with_a_read_only_folder_of_secrets_needs_no_token(project):

@@ -4,13 +4,13 @@ import copy
 
 import pytest
 
-from sextant._compose.configs import files
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Place
 from sextant._compose.definition import Choice, load_definition
 from sextant._docker.model import fields, pod
 from sextant._project.compose_file import schema
 from sextant._project.compose_file.shapes import Key
+from sextant._project.containers.demands import FILE_DEMANDS, FILE_HINTS
 from sextant._project.containers.model import lookup, translate_service
 from sextant._project.errors import DevError
 from sextant._project.workloads.translation import translate_model
@@ -105,8 +105,8 @@ def test_each_key_has_one_meaning(table):
     ("section", "keys"),
     [
         ("volumes", ["name", "external", "labels", "driver", "driver_opts"]),
-        ("secrets", [*files.HINTS, *files.REFUSED, *["name", "external", "file", "environment"]]),
-        ("configs", [*files.HINTS, *files.REFUSED, *["name", "external", "file", "environment", "content"]]),
+        ("secrets", [*FILE_HINTS, *FILE_DEMANDS, *["name", "external", "file", "environment"]]),
+        ("configs", [*FILE_HINTS, *FILE_DEMANDS, *["name", "external", "file", "environment", "content"]]),
     ],
 )
 def test_each_key_of_a_volume_or_file_is_accounted_for(section, keys):

@@ -30,7 +30,7 @@ volumes:
 
 def check(project, keys, **options):
     project.read(f"a: {{image: x, {keys}}}", VOLUMES, **options)
-    require_demands(project.translation, project.objects)
+    require_demands(project.translation, project.objects, is_local=True)
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_a_missing_mount_is_refused(project, keys, advice):
     (project.root / "link").symlink_to("../outside")
     with pytest.raises(DevError, match=f"service a: .*{advice}"):
         check(project, keys)
-    require_demands(project.translation, [project["service/a"]])  # a manifest has replaced the workload
+    require_demands(project.translation, [project["service/a"]], is_local=True)  # a manifest has replaced the workload
     with pytest.raises(DevError, match=f"service a: .*{advice}"):
         check(project, keys.replace(":rw", ":ro").replace("false", "true"))
     with pytest.raises(DevError, match=f"service a: .*{advice}"):

@@ -356,7 +356,7 @@ def test_what_cannot_work_is_refused(project, keys, rest, message):
         ("stop_signal: SIGNONE", "stop_signal SIGNONE"),
         ("dns: 192.0.2.1", "dns"),
         ("post_start: [{command: a}]", "post_start"),
-        ("logging: {driver: none}", "logging.driver"),
+        ("logging: {driver: syslog}", "logging.driver"),
         ("ports: ['192.0.2.1:8080:80']", "the address 192.0.2.1"),
         ("build: {context: ., ulimits: {nofile: 9}}", "build.ulimits"),
     ],

@@ -107,3 +107,21 @@ async def test_another_cluster_is_not_asked_to_publish_the_ports_of_localhost(tm
         ("db", None)
     ]
     assert any("ports at localhost are left out" in warning for warning in release.warnings)
+
+
+@pytest.mark.parametrize(
+    ("keys", "note"),
+    [
+        ("logging: {driver: none}", "ignoring logging.driver"),
+        ("tmpfs: '/tmp:noexec,nosuid,nodev,size=1m'", "ignoring the options nodev, noexec, nosuid of the tmpfs /tmp"),
+    ],
+)
+def test_what_asks_for_no_more_than_a_plain_service_is_no_refusal(run, keys, note):
+    result = run({"compose.yaml": f"services: {{db: {{image: postgres, {keys}}}}}"}, "--print")
+    assert ("Deployment/db" in objects_of(result), note in result.output) == (True, True)
+
+
+@pytest.mark.parametrize("keys", ["volumes: ['.:/app']", "restart: on-failure"])
+def test_a_refusal_speaks_of_printing_and_not_of_containers(run, keys):
+    result = run({"compose.yaml": f"services: {{db: {{image: postgres, {keys}}}}}"}, "--print")
+    assert (result.exit_code, "nothing is printed" in result.output, "--docker" in result.output) == (1, True, False)

@@ -14,12 +14,10 @@ from pathlib import Path
 from sextant._compose.configs.draft import Draft
 from sextant._compose.configs.mounts import is_mounted, plan_bind
 from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.demands import FILE_DEMANDS, FILE_HINTS
 from sextant._project.containers.model import FILE_FIELDS, Fields, file_target
 from sextant._project.sources.boundary import OutsideProjectError
 from sextant.foundation.jsonio import JSONObject
-
-HINTS = ("driver_opts", "labels")
-REFUSED = ("driver", "template_driver")
 
 
 def plan_files(draft: Draft) -> None:
@@ -30,9 +28,9 @@ def plan_files(draft: Draft) -> None:
     for target, (kind, file) in by_target.items():
         key = file.get("Name")
         definition = draft.document[kind][key]
-        for name in filter(definition.get, HINTS):
+        for name in filter(definition.get, FILE_HINTS):
             draft.ignore(f"{kind}.{key}.{name}", "", "only Swarm reads it")
-        for name in filter(definition.get, REFUSED):
+        for name in filter(definition.get, FILE_DEMANDS):
             draft.refuse(f"{kind}.{key}.{name}", "", "only Swarm has it")
         if "external" in definition:
             draft.lack(kind, f"the {kind[:-1]} {key}: only Swarm has external ones, so give it a file")

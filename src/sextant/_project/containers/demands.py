@@ -38,6 +38,12 @@ _HOLD_ANYWAY = {
     "userns_mode": "host",
 }
 """By key, the values that ask for no more than a container or network has without it. Of a list, one is enough."""
+_HINT_VALUES = {"logging.driver": "none"}
+"""By key, the value with which a demand is only a hint."""
+FILE_DEMANDS = ("driver", "template_driver")
+"""The keys of a secret or config that only Swarm can honour."""
+FILE_HINTS = ("driver_opts", "labels")
+"""The keys of a secret or config that only Swarm reads, and that change nothing."""
 
 
 class Unmet(NamedTuple):
@@ -56,15 +62,18 @@ def holds_anyway(key: str, value: object) -> bool:
     return key in _HOLD_ANYWAY and any(re.fullmatch(_HOLD_ANYWAY[key], str(one).lower()) for one in values)
 
 
-def is_hint(table: Keys, key: str) -> bool:
+def is_hint(table: Keys, key: str, value: object = None) -> bool:
     """Whether a key of ``table``, or one below that, neither protects anything nor changes a result."""
+    if key in _HINT_VALUES and value == _HINT_VALUES[key]:
+        return True
     return any(row.ignored or row.is_hint for name, row in table.items() if f"{key}.".startswith(f"{name}."))
 
 
-def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "") -> None:
-    """Raise ``DevError`` if there is any. ``remedy`` is another way out than to change the file."""
+def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "", outcome: str = "nothing is started") -> None:
+    """Raise ``DevError``, which begins with ``outcome``, if there is any.
+
+    ``remedy`` is another way out than to change the file.
+    """
     if lines := [f"  {one}" for one in dict.fromkeys(unmet)]:
         last = f"Change that, or take it out with !reset in an override file. {remedy}".rstrip()
-        raise DevError(
-            "\n".join(["nothing is started, as the Compose file demands what cannot be given:", *lines, last])
-        )
+        raise DevError("\n".join([f"{outcome}, as the Compose file demands what cannot be given:", *lines, last]))

@@ -90,7 +90,7 @@ class Ownership:
         if foreign and not self._trust.adopts:
             question = f"{_existing(foreign)}. Adopt, overwrite and later delete with {self._owner.name}?"
             if not (self._trust.confirm and await self._trust.confirm(question)):
-                raise _refusal("nothing is applied", foreign)
+                raise self._trust.refusal(_refusal("nothing is applied", foreign))
         self._adopted.update(map(meta.uid, foreign))
         self._checked.update(map(_key, unchecked))
 
@@ -98,7 +98,7 @@ class Ownership:
         """Return the standing of ``live``, which ``obj`` is to replace. Raise if it is foreign and not adopted."""
         standing = await self._standing(resource, obj, live)
         if standing is Standing.FOREIGN and not (self._trust.adopts or meta.uid(live) in self._adopted):
-            raise _refusal(f"{describe(obj)} is not applied", [live])
+            raise DevError(_refusal(f"{describe(obj)} is not applied", [live]))
         return standing
 
     async def _find_foreign(self, obj: JSONObject) -> JSONObject | None:
@@ -169,8 +169,8 @@ def _existing(objects: Sequence[JSONObject]) -> str:
     return f"Somebody else has made {', '.join(dict.fromkeys(names))}"
 
 
-def _refusal(outcome: str, objects: Sequence[JSONObject]) -> DevError:
-    return DevError(
+def _refusal(outcome: str, objects: Sequence[JSONObject]) -> str:
+    return (
         f"{outcome}. {_existing(objects)}: change the names, or run 'dev --adopt' to overwrite what exists "
         "and to delete it with the project"
     )

@@ -199,7 +199,7 @@ class ProjectPipeline(abc.ABC):
     async def _require_demands(self, project: Project) -> None:
         """Raise unless the services can get what the Compose file demands. Whether a port is free shows only later."""
         compose, built = project.contents.compose, {source.directory for source in project.sources}
-        require_demands(compose, project.objects)
+        require_demands(compose, project.objects, is_local=self.target.is_local)
         builds = (build for build in project.contents.compose_builds if build.source.directory in built)
         refuse_unmet(one for build in builds for one in build.unmet)
         if not self.target.is_local:

@@ -10,11 +10,16 @@ from pathlib import Path
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import describe
 from sextant._project.trust.review import Concern
+from sextant.foundation._consent import NoConsentError
 from sextant.foundation.files import write_atomic
 from sextant.images.building.steps import Progress
 
 Confirm = Callable[[str], Awaitable[bool]]
 """Asks the user a question, and returns whether the answer is yes."""
+
+
+class UnapprovedError(NoConsentError, DevError):
+    """The user has said no to something that a project needs, or cannot be asked."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +36,10 @@ class Trust:
     """How the command is given ``approves_all``, for messages."""
     confirm: Confirm | None = None
     """None if there is no terminal."""
+
+    def refusal(self, message: str) -> UnapprovedError:
+        """Return the error for a question that has got no yes."""
+        return UnapprovedError(message, was_asked=self.confirm is not None)
 
 
 class Approver:
@@ -96,7 +105,7 @@ class Approver:
         """Name each concern that is new, and return if the objects may be applied.
 
         Raises:
-            DevError: the user has said no, or cannot be asked.
+            UnapprovedError: the user has said no, or cannot be asked.
 
         """
         pending = {}
@@ -116,9 +125,9 @@ class Approver:
         names, confirm = ", ".join(dict.fromkeys(pending.values())), self.trust.confirm
         refusal = f"nothing is applied, for lack of an approval of {names}"
         if not confirm:
-            raise DevError(f"{refusal}: {self._remedy}")
+            raise self.trust.refusal(f"{refusal}: {self._remedy}")
         if not await confirm(f"This can give the project control of the cluster or this machine. Apply {names}?"):
-            raise DevError(refusal)
+            raise self.trust.refusal(refusal)
         self._record(pending)
         self.has_asked = True
 

@@ -41,7 +41,7 @@ async def granted_ssh(
         what = "your SSH agent" if paths == os.environ.get("SSH_AUTH_SOCK") else f"the SSH keys of {paths!r}"
         if sandbox and not await sandbox.approver.permits(f"log in with {what}"):
             remedy = f"answer at a terminal, or add {sandbox.approver.trust.yes_flag}"
-            raise DevError(f"build.ssh asks for {what}, which is not approved: {remedy}")
+            raise sandbox.approver.trust.refusal(f"build.ssh asks for {what}, which is not approved: {remedy}")
     return {**needed, **given}
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from sextant._project.compose_file.loading import Model
 from sextant._project.compose_file.syntax import byte_size
 from sextant._project.containers import mount_rules as rules
+from sextant._project.containers.demands import FILE_DEMANDS, FILE_HINTS
 from sextant._project.containers.model import FILE_FIELDS, Fields, file_target, translate_service
 from sextant._project.containers.mount_rules import MAX_FILE_BYTES
 from sextant._project.errors import ComposeWarning, DevError
@@ -246,7 +247,7 @@ class Mounter:
         if definition.get("external"):
             service.refuse(f"{subject}: only Swarm has external ones, so give it a file", kind)
             return
-        for name in filter(definition.get, ("driver", "template_driver")):
+        for name in filter(definition.get, FILE_DEMANDS):
             service.refuse(f"the {name} of {subject}: only Swarm has it", kind)
         if "file" in definition:
             path = Path(definition.pop("file"))
@@ -269,7 +270,7 @@ class Mounter:
         obj = _secret(name, content) if kind == "secrets" else _config_map(name, content)
         self._mount_content(service, obj, full_name, target, mode)
         service.settle_unread(file.unread, f"{kind}.", file.model.table)
-        if hints := list(filter(definition.get, ("driver_opts", "labels"))):
+        if hints := list(filter(definition.get, FILE_HINTS)):
             self._warnings.append(ComposeWarning(f"{kind[:-1]} {key}: ignoring {', '.join(hints)}"))
 
     def _take_owner(self, service: Service, kind: str, file: Part, target: str) -> None:
@@ -340,7 +341,10 @@ def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
     _tmpfs(service, posixpath.normpath(target), size, read_only="ro" in options)
     if options.get("mode", "").lstrip("0") in ("777", "1777"):
         del options["mode"]
-    if others := sorted(options.keys() - {"ro", "rw", "exec"}):
+    defaults = options.keys() & {"noexec", "nosuid", "nodev"}  # Docker's own, which a plain tmpfs lacks here too
+    if defaults:
+        service.warn(f"ignoring the options {', '.join(sorted(defaults))} of the tmpfs {target}", "tmpfs")
+    if others := sorted(options.keys() - defaults - {"ro", "rw", "exec"}):
         service.refuse(f"the options {', '.join(others)} of the tmpfs {target}: a workload lacks them", "tmpfs")
 
 

@@ -14,12 +14,16 @@ from sextant._project.workloads.translation import Translation
 from sextant.api._projects import ProjectService, resource_name
 from sextant.foundation.jsonio import JSONObject
 
-_AS_CONTAINERS = "The containers of 'sextant dev --docker' and 'sextant compose' lack less than workloads do."
+_AS_CONTAINERS = "Or run the services as containers, which support more settings: 'sextant dev --docker' does."
+_ONLY_KUBERNETES = "Manifests for another cluster can use only Kubernetes' own fields, and no file of this machine."
 
 
-def require_demands(translation: Translation, objects: Sequence[JSONObject]) -> None:
+def require_demands(
+    translation: Translation, objects: Sequence[JSONObject], *, is_local: bool, outcome: str = "nothing is started"
+) -> None:
     """Raise if one of the translation's workloads among ``objects`` lacks what its service demands.
 
+    ``is_local`` says whether they are for this machine's cluster. The refusal begins with ``outcome``.
     Absent folders are created.
     """
     workloads = [obj for obj in translation.objects if obj["kind"] in ("Deployment", "Job") and obj in objects]
@@ -27,7 +31,7 @@ def require_demands(translation: Translation, objects: Sequence[JSONObject]) -> 
     if refusals := [one.refusal for name, one in translation.deferred.items() if one.refusal and name in deployed]:
         raise DevError("\n".join(refusals))
     unmet = (one for one in translation.unmet if resource_name(one.service) in deployed or one.key == "provider")
-    refuse_unmet(unmet, _AS_CONTAINERS)
+    refuse_unmet(unmet, _AS_CONTAINERS if is_local else _ONLY_KUBERNETES, outcome)
     for workload in workloads:
         for volume in workload["spec"]["template"]["spec"].get("volumes", ()):
             if "hostPath" in volume:

@@ -108,7 +108,7 @@ class Service:
             known_as = key if table else f"{prefix}{key}"
             if holds_anyway(known_as, lookup(entry, key)):
                 continue
-            if is_hint(table or SERVICE_KEYS, known_as):
+            if is_hint(table or SERVICE_KEYS, known_as, lookup(entry, key)):
                 hints.append(f"{prefix}{key}")
             else:
                 row = (table or SERVICE_KEYS).get(known_as)

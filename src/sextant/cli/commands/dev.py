@@ -215,11 +215,20 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
                 synced.clear()
             raise
     except DevError as error:
-        raise click.ClickException(str(error)) from error
+        raise _failure(error) from error
     except KeyboardInterrupt, asyncio.CancelledError:
         _report_interruption(to_type("dev", "--delete", str(directory), layout=layout), synced, is_local=is_local)
         return exit_codes.INTERRUPTED
     return exit_codes.OK
+
+
+def _failure(error: Exception) -> click.ClickException:
+    """Return what ends the command with all lines of an error's text."""
+    from sextant.foundation._consent import exit_code_of
+
+    failure = click.ClickException(str(error))
+    failure.exit_code = exit_code_of(error)
+    return failure
 
 
 def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connection, *, is_local: bool) -> int:
@@ -236,7 +245,7 @@ def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connec
     try:
         code = run_on_engine(context, options.directory, options.timeout_seconds)
     except SextantError as error:
-        raise click.ClickException(str(error)) from error
+        raise _failure(error) from error
     if code == exit_codes.INTERRUPTED:
         _report_interruption(to_type("dev", "--delete", str(options.directory), layout=layout), [], is_local=True)
     return code
