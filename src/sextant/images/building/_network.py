@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from sextant.images.building.dockerfile import INDEX_ARGUMENTS, Dockerfile
+from sextant.images.building.dockerfile import INDEX_ARGUMENTS, Dockerfile, paths_of
 from sextant.images.building.tool_settings import tool_settings
 from sextant.images.errors import InvalidArgumentError
 from sextant.wire.egress import BUILD_STEPS_ADDRESS
@@ -74,8 +74,19 @@ def asks_for_host_network(dockerfile: Dockerfile, builder_options: Sequence[str]
 
 def downloads_from_loopback(dockerfile: Dockerfile) -> bool:
     """Whether the builder, which has the machine's network and the user's rights, would fetch a URL on loopback."""
-    addresses = [address for host, _ in _endpoints_in(dockerfile.downloads()) for address in addresses_of(host)]
+    addresses = [address for host, _ in _endpoints_in(_downloads(dockerfile)) for address in addresses_of(host)]
     return any(address.is_loopback or address.is_unspecified for address in addresses)
+
+
+def _downloads(dockerfile: Dockerfile) -> list[str]:
+    """Return the URLs that the builder itself fetches: those of ``ADD`` and of named contexts."""
+    steps = [
+        step for stage in dockerfile.needed_stages() for step in dockerfile.expanded(stage) if step.keyword == "ADD"
+    ]
+    sources = [path for step in steps for path in paths_of(step)[:-1]]
+    triggers = [trigger.split() for trigger in dockerfile.own_triggers()]
+    sources += [word.strip("\"'[],") for keyword, *words in triggers if keyword.upper() == "ADD" for word in words]
+    return [source for source in (*sources, *dockerfile.used_contexts().values()) if "://" in source]
 
 
 def host_network_refusal(asker: str) -> InvalidArgumentError:

@@ -333,7 +333,7 @@ class Dockerfile:
         """Return the image that the target stage descends from, as written in the Dockerfile."""
         return self.ancestry(self.final_stage)[0].base
 
-    def _expanded(self, stage: Stage) -> Iterator[Instruction]:
+    def expanded(self, stage: Stage) -> Iterator[Instruction]:
         """Yield the instructions of a stage and its ancestors, with the variables expanded that the file sets."""
         variables: dict[str, str] = {}
         for instruction in (step for ancestor in self.ancestry(stage) for step in ancestor.instructions):
@@ -341,28 +341,20 @@ class Dockerfile:
                 variables |= self.assignments(instruction, variables)
             yield replace(instruction, arguments=expand(instruction.arguments, variables, keep=True))
 
-    def downloads(self) -> list[str]:
-        """Return the URLs that the builder itself fetches: those of ``ADD`` and of named contexts."""
-        steps = [step for stage in self.needed_stages() for step in self._expanded(stage) if step.keyword == "ADD"]
-        sources = [path for step in steps for path in paths_of(step)[:-1]]
-        triggers = [trigger.split() for trigger in self.own_triggers()]
-        sources += [word.strip("\"'[],") for keyword, *words in triggers if keyword.upper() == "ADD" for word in words]
-        return [source for source in (*sources, *self.used_contexts().values()) if "://" in source]
-
     def exposed_port(self) -> int:
         """Return the first TCP port that the target stage exposes, or 0."""
-        exposing = (step for step in self._expanded(self.final_stage) if step.keyword == "EXPOSE")
+        exposing = (step for step in self.expanded(self.final_stage) if step.keyword == "EXPOSE")
         ports = (word.strip('"').removesuffix("/tcp") for step in exposing for word in step.arguments.split())
         return next((int(port) for port in ports if port.isdecimal()), 0)
 
     def command(self) -> str:
         """Return the words of the target stage's ``ENTRYPOINT`` and ``CMD``."""
-        last = {step.keyword: step.arguments for step in self._expanded(self.final_stage)}
+        last = {step.keyword: step.arguments for step in self.expanded(self.final_stage)}
         return " ".join(" ".join(json_form(one)) or one for key in ("ENTRYPOINT", "CMD") if (one := last.get(key)))
 
     def missing_source(self, files: Collection[str]) -> str:
         """Return a path that a ``COPY`` needs and that a context of these ``files`` lacks; "" if there is none."""
-        for step in (step for stage in self.needed_stages() for step in self._expanded(stage)):
+        for step in (step for stage in self.needed_stages() for step in self.expanded(stage)):
             if step.keyword == "COPY" and not step.sources and not step.heredocs:
                 for source in paths_of(step)[:-1]:
                     if not set(source) & set("$*?[") and all(_below(source, name) is None for name in files):
