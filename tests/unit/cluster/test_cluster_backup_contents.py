@@ -1,6 +1,7 @@
 """Which of a user's files a backup and a snapshot hold."""
 
 import re
+import shutil
 import tarfile
 from pathlib import Path
 from unittest.mock import Mock
@@ -78,6 +79,9 @@ def test_a_snapshot_carries_seccomp_profiles_and_no_logins(tmp_path, is_backup):
         assert (LOGINS in tar.getnames()) == is_backup
     import_snapshot(ours, "copy", archive)
     assert not (ours.snapshots / "copy" / LOGINS).exists()
+    restore_snapshot(ours, "copy", lambda _layout: None)
+    assert contents(ours) == ["ours", "ours"]
+    shutil.rmtree(ours.node / "seccomp")
     restore_snapshot(ours, "copy", lambda _layout: None)
     assert contents(ours) == ["ours", "theirs"]
 

@@ -99,7 +99,7 @@ def test_the_state_alone_names_later_volumes_and_still_misses_lost_ones(tmp_path
     record_restored(fill(layout, "later"))
     remove_tree(layout.node / "volumes/pvc-saved")
     restore_snapshot(layout, "state", no_containers)
-    (warning,) = capsys.readouterr().err.splitlines()
+    (warning,) = (line for line in capsys.readouterr().err.splitlines() if ".yaml" not in line)
     assert f"no PersistentVolume for {layout.node}/volumes/pvc-later" in warning
     assert [missing.path.name for missing in missing_volumes(layout)] == ["pvc-saved"]
 

@@ -10,21 +10,26 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.snapshots.restoring import restore_snapshot
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
+from sextant.foundation.trees import remove_path
 from tests.unit.cli.test_cli_backup_defaults import LEFT_OUT, store
 from tests.unit.cluster.test_cluster_snapshots import cluster, no_containers, without_syncfs  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.slow
 
-RESTRICTING = ["admission.yaml", "audit-policy.yaml"]
+RESTRICTING = ["admission.yaml", "audit-policy.yaml", "node/seccomp/profiles/a.json"]
 FILES = [*RESTRICTING, "authentication.yaml", "confinement.yaml", "history.yaml"]
+FILES += ["kubelet.yaml", "runtime.toml", "telemetry.yaml"]
 
 
 def write(layout, text):
     for name in FILES:
         if text:
+            (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
             (layout.root / name).write_text(text)
         else:
             (layout.root / name).unlink(missing_ok=True)
+    if not text:
+        remove_path(layout.root / "node/seccomp")
 
 
 def texts(layout):
@@ -50,6 +55,25 @@ def test_a_deleted_file_returns_only_if_it_restricts_or_there_is_no_cluster(tmp_
     layout.snapshots.rename((fresh := Layout(tmp_path / "there").create()).snapshots)
     restore_snapshot(fresh, "good", no_containers)
     assert list(texts(fresh)) == FILES
+
+
+def test_each_other_settings_file_that_changes_is_named(tmp_path, capsys):
+    def put(text, *names):
+        for name in names:
+            (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (layout.root / name).write_text(text)
+
+    layout = cluster(tmp_path)
+    edited = ("registry.yaml", "mesh/config.yaml", "certs.d/a/hosts.toml")
+    put("# saved", *edited, "scheduler.yaml", "node/seccomp/a.json")
+    save_snapshot(layout, "good")
+    put("# later", *edited, "inference.yaml")
+    capsys.readouterr()
+    restore_snapshot(layout, "good", no_containers)
+    assert {line.split(": ")[1] for line in capsys.readouterr().err.splitlines() if line.startswith("warning")} == {
+        *(f"{name} is replaced with the snapshot's" for name in ("registry.yaml", "mesh/config.yaml", "certs.d")),
+        "inference.yaml is deleted, as the snapshot has none",
+    }
 
 
 def encrypt(layout, resource, *names, kind="aesgcm", salt=""):

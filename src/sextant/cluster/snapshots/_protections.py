@@ -1,7 +1,7 @@
 """The settings files that protect a cluster, which a restore does not take back.
 
 Only a data directory without a cluster gets the snapshot's. Encryption stays on, and gains the keys that the saved
-objects need.
+objects need. The other settings files are restored, and named, since a system's configuration may restrict it too.
 """
 
 import filecmp
@@ -19,10 +19,19 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.files import write_atomic
 from sextant.store.disk.wal import holds_store
 
-_RESTRICTING = ("admission.yaml", "audit-policy.yaml", ENCRYPTION)
+_RESTRICTING = ("admission.yaml", "audit-policy.yaml", ENCRYPTION, "node/seccomp")
 """A cluster that lacks one of these gets the snapshot's."""
-_PERMITTING = ("authentication.yaml", "confinement.yaml", "history.yaml")
+_PERMITTING = (
+    "authentication.yaml",
+    "confinement.yaml",
+    "history.yaml",
+    "kubelet.yaml",
+    "runtime.toml",
+    "telemetry.yaml",
+)
 """These can admit users, lift limits or delete the history, so their absence stays too."""
+_SETTINGS_SUFFIXES = (".yaml", ".toml", ".d")
+_MESH_SETTINGS = "mesh/config.yaml"
 
 
 def keep(plan: Exchange, layout: Layout, source: Layout) -> list[str]:
@@ -31,7 +40,7 @@ def keep(plan: Exchange, layout: Layout, source: Layout) -> list[str]:
     kept = [
         name
         for name in (*_RESTRICTING, *_PERMITTING)
-        if _presence.has_settings(layout.root / name) or (has_cluster and name in _PERMITTING)
+        if _is_present(layout.root / name) or (has_cluster and name in _PERMITTING)
     ]
     for name in kept:
         present, saved = layout.root / name, source.root / name
@@ -46,7 +55,25 @@ def keep(plan: Exchange, layout: Layout, source: Layout) -> list[str]:
     return kept
 
 
+def warn_of_replaced(layout: Layout, source: Layout, name: str) -> None:
+    """Warn if the restore of the path ``name`` changes or deletes a settings file."""
+    name = _MESH_SETTINGS if name == "mesh" else name
+    present, saved = layout.root / name, source.root / name
+    if name.endswith(_SETTINGS_SUFFIXES) and _presence.exists(present) and not _is_unchanged(present, saved):
+        change = (
+            "is replaced with the snapshot's" if _presence.exists(saved) else "is deleted, as the snapshot has none"
+        )
+        report_warning(f"{name} {change}: if you have restricted something in it since, do so again")
+
+
+def _is_present(path: Path) -> bool:
+    return _presence.is_dir(path) or _presence.has_settings(path)
+
+
 def _is_unchanged(present: Path, saved: Path) -> bool:
+    if _presence.is_dir(present) and _presence.is_dir(saved):
+        names = {entry.name for folder in (present, saved) for entry in _presence.entries(folder)}
+        return all(_is_unchanged(present / name, saved / name) for name in names)
     existing = list(filter(_presence.exists, (present, saved)))
     return not existing or (existing == [present, saved] and filecmp.cmp(present, saved, shallow=False))
 

@@ -43,7 +43,7 @@ from sextant.store.recovery import Booted
 
 _OF_THE_MACHINE = ("kubeconfig", "backup.yaml", NOT_BACKED_UP, "outbound.json")
 """The paths that stay: a colleague's snapshot must not redirect this machine's backups or traffic."""
-_USER_FOLDERS = ("manifests", "images", "certs.d", "node/seccomp")
+_USER_FOLDERS = ("manifests", "images", "certs.d")
 """The folders that stay if they are links or mount points: they may be a Git checkout, or shared with others."""
 _OF_THE_OBJECTS = ("node_name", "nodes", "cluster_cidr", "service_cidr", "pod_cidr", "disabled", "kubernetes_version")
 """The settings that the objects depend on. The others, such as ports and the choice of systems, stay."""
@@ -194,7 +194,9 @@ def _prepare(
             continue
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
             report_warning(f"{path} is a link or a mount point, so it stays as it is, and in effect")
-        elif _presence.exists(saved):
+            continue
+        _protections.warn_of_replaced(layout, source, name)
+        if _presence.exists(saved):
             _copy(layout, saved, plan.add(name))
         elif path.exists() and not name.endswith(archives.SETTINGS):  # by which a surplus node is found and removed
             plan.add(name)
