@@ -1,4 +1,4 @@
-"""A container's variables are hidden from a user with the role ``view``, and not from the owner's ``why``."""
+"""A container's variables and arguments are hidden from the role ``view``, and not from the owner's ``why``."""
 
 import json
 import sys
@@ -21,7 +21,7 @@ async def main():
     client = connect(load_file(Path(sys.argv[1])).client_config())
     snapshot = await collect(client, "sextant-docker")
     await client.close()
-    print(json.dumps([app.variables for app in apps(snapshot)]))
+    print(json.dumps([[app.variables, app.words, app.container.probe("readiness")] for app in apps(snapshot)]))
 
 asyncio.run(main())
 """
@@ -32,7 +32,8 @@ def test_only_who_may_read_secrets_sees_the_values(docker):
         return cluster.run([sys.executable, "-m", "sextant", *line.split()], timeout=200)
 
     cluster = docker.cluster
-    container = docker.start("sleep 600", Env=["POSTGRES_PASSWORD=hunter$2"])
+    check = {"Test": ["CMD-SHELL", "true --password hunter3"]}
+    container = docker.start("sleep 600; : hunter4", Env=["POSTGRES_PASSWORD=hunter$2"], Healthcheck=check)
     assert docker.exec(container, 'echo "$POSTGRES_PASSWORD"').out == "hunter$2\n"
     binding = {
         "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -46,7 +47,7 @@ def test_only_who_may_read_secrets_sees_the_values(docker):
     seen = sextant("get pods,events,deployments,configmaps -A -o yaml --as onlooker")
     assert ("POSTGRES_PASSWORD" in seen.out, "hunter" in seen.out) == (True, False), seen.err
     read = cluster.run([sys.executable, "-c", READER, str(cluster.data_dir / "kubeconfig")], timeout=200)
-    assert "hunter$2" in [variables.get("POSTGRES_PASSWORD") for variables in json.loads(read.out)], read.err
+    assert [word for word in ("hunter$2", "hunter3", "hunter4") if word not in read.out] == [], read.err
     why = sextant("why -n sextant-docker -o json --as onlooker")
     assert ("containers' variables" in why.out + why.err, "hunter" in why.out + why.err) == (True, False), why
     docker.ok("DELETE", f"/containers/{container}?force=1")

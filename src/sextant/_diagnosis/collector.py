@@ -13,7 +13,7 @@ from sextant._diagnosis.apps import PROJECT_KIND, apps, projects, record_of
 from sextant._diagnosis.calls import calls
 from sextant._diagnosis.causes.host_files import read_files
 from sextant._diagnosis.causes.permissions import read_access
-from sextant._diagnosis.container_variables import hidden_variables, read_variables, reveal
+from sextant._diagnosis.container_variables import hides_values, read_configs, reveal
 from sextant._diagnosis.deadlines import SHORT_SECONDS, NodeDeadline
 from sextant._diagnosis.engine import namespaces_behind
 from sextant._diagnosis.engine_pods import as_usual_pods
@@ -213,15 +213,15 @@ class _Reader:
         await self.attempt("", "", self._read_time)
 
     async def _reveal_variables(self) -> None:
-        pods = list(filter(hidden_variables, self._objects.get("Pod", {}).values()))
-        variables: dict[str, dict[str, str]] = {}
+        pods = list(filter(hides_values, self._objects.get("Pod", {}).values()))
+        configs: dict[str, JSONObject] = {}
 
         async def read() -> None:
-            variables.update(await read_variables(self._client))
+            configs.update(await read_configs(self._client))
 
         if pods:
-            await self.attempt("containers' variables", ENGINE_NAMESPACE, read)
-            reveal(pods, variables)
+            await self.attempt("containers' variables and commands", ENGINE_NAMESPACE, read)
+            reveal(pods, configs)
 
     async def _read_time(self) -> None:
         """Take the API server's time if that is ahead, as in a simulation: new objects' ages would be negative."""

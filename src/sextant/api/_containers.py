@@ -22,7 +22,7 @@ CONTAINER_LABEL = "sextant.dev/docker-container"
 RECORD_LABEL = "sextant.dev/docker-record"
 """On a Secret of the engine: the kind of its record, such as ``container``."""
 HIDDEN_VALUE = "<hidden>"
-"""Stands for a variable's value in the engine's pods. The container's record has the value."""
+"""Stands for a variable's value or a command's word in the engine's pods. The container's record has the text."""
 STATE_ANNOTATION = "sextant.dev/container-state.v1"
 REQUEST_ANNOTATION = "sextant.dev/container-request.v1"
 DROPPED_ANNOTATION = "sextant.dev/dropped.v1"
@@ -84,7 +84,7 @@ class ContainerState(msgspec.Struct, frozen=True, rename="camel", omit_defaults=
     finished_at: str = ""
     health: Literal["", "starting", "healthy", "unhealthy"] = ""
     health_check: list[str] = []
-    """The check's command."""
+    """The check's command, whose arguments are ``HIDDEN_VALUE``."""
     health_seconds: float = 0
     """The check's interval."""
     health_output: str = ""

@@ -4,6 +4,7 @@ import msgspec
 
 from sextant._docker.container import Container
 from sextant._docker.model.health import Check
+from sextant._docker.model.pod import shown_words
 from sextant._docker.networks.endpoints import dns_names
 from sextant._docker.networks.service import Networks
 from sextant._docker.times import SECOND, format_time
@@ -39,7 +40,7 @@ def shown_state(container: Container, networks: Networks, *, is_earlier_run: boo
         started_at=_time(state.started_at),
         finished_at=_time(state.finished_at),
         health=health.get("Status", "") if state.status == "running" else "",
-        health_check=[word[:_MAX_WORD_LENGTH] for word in check.argv] if check else [],
+        health_check=_shown_check(check, container) if check else [],
         health_seconds=check.interval_seconds if check else 0,
         health_output=health["Log"][-1]["Output"] if health.get("Log") else "",
         restart_policy=container.host_config["RestartPolicy"]["Name"],
@@ -53,6 +54,13 @@ def shown_state(container: Container, networks: Networks, *, is_earlier_run: boo
         is_earlier_run=is_earlier_run,
         answer=container.answer,
     )
+
+
+def _shown_check(check: Check, container: Container) -> list[str]:
+    """Return a check's command without its arguments. The shell that runs it is shown whole."""
+    written = container.config["Healthcheck"]["Test"][1:]
+    shell = check.argv[: -len(written)]
+    return [word[:_MAX_WORD_LENGTH] for word in (*shell, *shown_words(written))]
 
 
 def _time(nanoseconds: int) -> str:

@@ -42,6 +42,7 @@ _UNCONFINED = ("seccomp:unconfined", "seccomp=unconfined")  # as pods are by def
 _ONLY_IN_OCI_SPEC = ("MemoryReservation", "Ulimits")
 """What the engine's pods leave out. The node would refuse a request for more memory than it has left."""
 _VARIABLE = re.compile(r"[ -<>-~]+=")
+_PROGRAM = re.compile(r"[\w./+-]*")
 _MAX_VARIABLES_LENGTH = 64 << 10
 _EXPOSED_PORT = re.compile(r"([1-9][0-9]{0,4})/(tcp|udp|sctp)")
 _MAX_PORTS = 100
@@ -62,8 +63,20 @@ def pod_template(config: JSONMapping, host_config: JSONMapping, *, name: str, im
         container |= nonzero(ports=_shown_ports(config.get("ExposedPorts") or ()))
     template = {"metadata": {"annotations": {}}, "spec": {"containers": [container]}}
     settings = {key: value for key, value in {**config, **host_config}.items() if key not in _ONLY_IN_OCI_SPEC}
-    describe_process(template, settings | {"Env": _shown_variables(config.get("Env") or ())})
+    describe_process(template, settings | _shown_command(config) | {"Env": _shown_variables(config.get("Env") or ())})
     return template
+
+
+def shown_words(words: Iterable[str]) -> list[str]:
+    """Return a command as a pod shows it: all but the program's name is hidden, since it may hold a password."""
+    return [word if at == 0 and _PROGRAM.fullmatch(word) else HIDDEN_VALUE for at, word in enumerate(words)]
+
+
+def _shown_command(config: JSONMapping) -> JSONObject:
+    entrypoint, command = config.get("Entrypoint") or (), config.get("Cmd") or ()
+    if any(entrypoint):
+        return {"Entrypoint": shown_words(entrypoint), "Cmd": [HIDDEN_VALUE] * len(command)}
+    return {"Cmd": shown_words(command)} if command else {}
 
 
 def _shown_variables(entries: Iterable[str]) -> list[str]:
