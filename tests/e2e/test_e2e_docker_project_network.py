@@ -210,6 +210,23 @@ def test_a_project_and_pods_reach_each_other_as_network_policies_allow(project, 
     until(lambda: project.fetch(web, "pod") == "pod")
 
 
+def test_a_containers_lookups_need_an_egress_rule(project, engine):
+    web, _ = project.start("web"), project.start("db")
+
+    def resolves(name) -> bool:
+        return "Name:" in engine.exec(web, f"timeout 3 nslookup -type=a {name}.").out
+
+    api = "kubernetes.default.svc.cluster.local"
+    assert resolves(api)
+    closed = {"podSelector": {}, "policyTypes": ["Egress"]}
+    project.apply("NetworkPolicy", "only", "networking.k8s.io/v1", spec=closed)
+    until(lambda: not resolves(api), 30)
+    assert resolves("db")
+    rule = {"ports": [{"port": 53, "protocol": "UDP"}]}
+    project.apply("NetworkPolicy", "only", "networking.k8s.io/v1", spec=closed | {"egress": [rule]})
+    until(lambda: resolves(api))
+
+
 def test_a_pods_ip_follows_its_container_to_other_networks(project, engine):
     web, client = project.start("web"), project.start("client")
     project.apply("Service", "front", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})

@@ -1,6 +1,7 @@
 """Docker's name server at 127.0.0.11, in a container's network namespace."""
 
 import asyncio
+import contextlib
 import random
 import socket
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,7 +15,7 @@ from sextant._docker.networks.names import is_service_name, look_up
 from sextant.foundation.component import Host
 from sextant.foundation.netns import open_socket, run_inside
 from sextant.node.dns import message as dns
-from sextant.node.dns.forward import Forwarder
+from sextant.node.dns.forward import FORWARD_SECONDS, Forwarder, host_socket
 from sextant.node.dns.resolvconf import upstream_resolvers
 from sextant.node.dns.server import DNSServer
 from sextant.node.dns.zone import TTL, Zone
@@ -31,7 +32,7 @@ class EmbeddedResolver(DNSServer):
     machine's are asked from the node's namespace, but not for a container that has only internal networks.
 
     A project's container also resolves the cluster's names, as if it had a pod's search domains. Others resolve only
-    the bundled collector's.
+    the bundled collector's. Its queries leave from its own namespace, so that its NetworkPolicies apply to them.
     """
 
     def __init__(
@@ -47,17 +48,21 @@ class EmbeddedResolver(DNSServer):
         self._containers = containers
         self._netns = netns
         self._cluster = cluster
-        self._cluster_dns = Forwarder(lambda: [cluster.gateway])
+        self._cluster_dns = Forwarder(lambda: [cluster.gateway], inside)
         self._suffixes = ["", f".{cluster.domain}", f".svc.{cluster.domain}"]
         if container.extension:
             self._suffixes.insert(1, f".{container.extension.namespace}.svc.{cluster.domain}")
         self._uses_cluster_dns = container.extension is not None and cluster.has_dns
+        self._search_seconds: float | None = None
         if own := [server for server in container.host_config.get("Dns") or () if server != ADDRESS]:
             reachable = [server for server in own if ":" not in server]
             self._forwarder = Forwarder(lambda: reachable, inside, is_confined=True)
+            self._search_seconds = FORWARD_SECONDS  # a policy may allow only these servers
+        elif self._uses_cluster_dns:  # which has the administrator's own zones
+            self._forwarder = Forwarder(lambda: [cluster.gateway] if routed(container) else [], inside)
         else:
-            first = [cluster.gateway] if self._uses_cluster_dns else []  # which has the administrator's own zones
-            self._forwarder = Forwarder(lambda: [*first, *upstream_resolvers(())] if routed(container) else [])
+            sockets = inside if container.extension else host_socket
+            self._forwarder = Forwarder(lambda: upstream_resolvers(()) if routed(container) else [], sockets)
 
     async def start(self, host: Host) -> None:
         await asyncio.to_thread(run_inside, self._netns, partial(redirect_queries, "udp", "tcp"))
@@ -83,7 +88,16 @@ class EmbeddedResolver(DNSServer):
         return [one for one in names if dns.is_within(one, self._cluster.domain) and dns.is_valid_name(one)]
 
     async def _search_cluster(self, data: bytes, query: dns.Query, *, over_tcp: bool) -> bytes:
-        """Answer with the first Service that has the name, unless that leads to a container on another network."""
+        """Answer with a Service of the cluster, or else forward the query."""
+        records = None
+        with contextlib.suppress(TimeoutError):
+            records = await asyncio.wait_for(self._service_records(query), self._search_seconds)
+        if records is None:
+            return await self._forwarder.ask(data, query, over_tcp=over_tcp)
+        return _encode(query, dns.NOERROR, records, over_tcp=over_tcp)
+
+    async def _service_records(self, query: dns.Query) -> list[dns.Record] | None:
+        """Find the first Service that has the name, unless that leads to a container on another network."""
         for name in self._cluster_names(query.name):
             answer = await self._cluster_dns.look_up(name, dns.A)
             if answer.rcode not in (dns.NOERROR, dns.NXDOMAIN):
@@ -91,9 +105,8 @@ class EmbeddedResolver(DNSServer):
             if answer.records and not any(map(self._is_on_other_network, answer.records)):
                 if query.type != dns.A:
                     answer = await self._cluster_dns.look_up(name, query.type)
-                records = [replace(one, name=query.name) if one.name == name else one for one in answer.records]
-                return _encode(query, dns.NOERROR, records, over_tcp=over_tcp)
-        return await self._forwarder.ask(data, query, over_tcp=over_tcp)
+                return [replace(one, name=query.name) if one.name == name else one for one in answer.records]
+        return None
 
     def _is_on_other_network(self, record: dns.Record) -> bool:
         return any(
