@@ -96,4 +96,4 @@ def test_ingresses_that_cannot_be_listed_may_be_closed(layout, monkeypatch):
     save_settings(layout, ClusterSettings())
     ask = "sextant.cluster.upgrade._affected._ask_cluster"
     monkeypatch.setattr(ask, lambda *_: find_affected(None, {"Ingresses": refused}))
-    assert report_affected(layout, ClusterSettings())
+    assert report_affected(layout, ClusterSettings()).closes_ingress

@@ -5,7 +5,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.client.resources import INGRESSES, PERSISTENTVOLUMES
+from sextant.client.resources import (
+    CONFIGMAPS,
+    INGRESSCLASSES,
+    INGRESSES,
+    NAMESPACES,
+    NETWORKPOLICIES,
+    PERSISTENTVOLUMES,
+    SECRETS,
+)
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision._object_warnings import object_warnings
@@ -13,6 +21,7 @@ from sextant.cluster.supervision._upgrade_journal import Build
 from sextant.cluster.upgrade import procedure
 from sextant.foundation.errors import SextantError
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.ingresses import annotated, certificate, ingress, ingress_class
 
 CLOSING = {"traefik.ingress.kubernetes.io/router.middlewares": "compress", "kubernetes.io/ingress.class": "istio"}
 
@@ -43,17 +52,84 @@ async def test_a_volume_that_no_object_names_is_reported(layout, client):
     assert line.startswith(f"{volumes / 'pvc-lost'} has lost its PersistentVolume")
 
 
-@pytest.mark.ci
-async def test_an_upgrade_closes_an_ingress_only_with_consent_and_status_names_it(layout, client, monkeypatch):
+@pytest.fixture
+def outcome(layout, monkeypatch):
+    """Runs an upgrade up to its first change, and returns its error or "goes on"."""
     for name in ("supervisor_pid", "_launcher", "runs_other_code", "checks", "_adopt_variables"):
         monkeypatch.setattr(procedure, name, Mock())
     monkeypatch.setattr(procedure, "_plan", Mock(side_effect=SextantError("goes on")))
 
-    async def outcome(**flags):
+    async def run(force=False, **flags):
         with pytest.raises(SextantError) as raised:
-            await asyncio.to_thread(procedure.upgrade_machine, layout, ClusterSettings(), force=False, **flags)
+            await asyncio.to_thread(procedure.upgrade_machine, layout, ClusterSettings(), force=force, **flags)
         return str(raised.value)
 
+    return run
+
+
+async def create(client, resource, *objects):
+    for obj in objects:
+        await client.create(resource, obj, obj["metadata"].get("namespace", ""))
+
+
+async def create_namespaces(client, *names):
+    await create(client, NAMESPACES, *({"metadata": {"name": name}} for name in names))
+
+
+@pytest.mark.ci
+async def test_a_refused_mesh_config_stops_an_upgrade_and_status_names_it(layout, client, outcome, capsys):
+    await create_namespaces(client, "istio-system")
+    stored = {"metadata": {"name": "istio", "namespace": "istio-system"}, "data": {"mesh": "connectTimeout: 3s"}}
+    await client.create(CONFIGMAPS, stored)
+    assert (await outcome(), await object_warnings(layout, ClusterSettings())) == ("goes on", [])
+    await client.update(CONFIGMAPS, stored | {"data": {"mesh": "discoverySelectors: [{}]"}})
+    assert "the mesh would not start" in await outcome(close_ingresses=True)
+    assert "istio-system/istio will keep the mesh from starting: discoverySelectors" in capsys.readouterr().err
+    assert await outcome(force=True) == "goes on"
+    (line,) = await object_warnings(layout, ClusterSettings())
+    assert "keeps its last valid settings, and cannot start again: discoverySelectors is not" in line
+
+
+@pytest.mark.ci
+async def test_an_upgrade_names_the_ingresses_that_lose_a_host_or_a_secret(client, outcome, capsys):
+    await create_namespaces(client, "istio-system", "blue", "red")
+    await client.create(INGRESSCLASSES, ingress_class())
+    shared = annotated(certificate("istio-system/shared", "c.test"), "shared-with", "red")
+    await create(client, SECRETS, certificate("istio-system/private", "b.test"), shared)
+    with_tls = (ingress("red/b", host="b.test", tls="private"), ingress("red/c", host="c.test", tls="shared"))
+    await create(client, INGRESSES, ingress("blue/a"), ingress("red/a", "/login"), *with_tls)
+    assert await outcome() == "goes on"
+    host, secret = capsys.readouterr().err.splitlines()
+    assert "red/a will not be served as written: namespace blue already serves a.test" in host
+    assert "red/b will not be served as written: the TLS Secret istio-system/private lacks" in secret
+    assert ("sextant.dev/shared-hosts=true" in host, "sextant.dev/shared-with=red" in secret) == (True, True)
+
+
+@pytest.mark.ci
+async def test_an_upgrade_names_the_policies_whose_pods_lose_dns(client, outcome, capsys):
+    def policy(key, selector=None, types=("Egress",), **spec):
+        spec |= {"podSelector": {"matchLabels": selector or {}}, "policyTypes": list(types)}
+        return {"metadata": dict(zip(("namespace", "name"), key.split("/"), strict=True)), "spec": spec}
+
+    await create_namespaces(client, "blue", "red")
+    to_dns = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}
+    await create(
+        client,
+        NETWORKPOLICIES,
+        policy("blue/closed"),
+        policy("blue/dns", egress=[{"to": [to_dns], "ports": [{"port": 53, "protocol": "UDP"}]}]),
+        policy("red/incoming", types=["Ingress"]),
+        policy("red/open", {"app": "web"}, egress=[{}]),
+        policy("red/outside", {"app": "job"}, egress=[{"to": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}]),
+    )
+    assert await outcome() == "goes on"
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "NetworkPolicy red/outside will resolve no names" in line
+    assert line.endswith("allow port 53, UDP and TCP, to the pods k8s-app=kube-dns in kube-system")
+
+
+@pytest.mark.ci
+async def test_an_upgrade_closes_an_ingress_only_with_consent_and_status_names_it(layout, client, outcome, monkeypatch):
     assert await outcome() == "goes on"
     metadata = {"name": "door", "namespace": "default", "annotations": CLOSING}
     spec = {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}

@@ -37,3 +37,11 @@ def test_an_invalid_edit_resets_nothing(text):
     apply(world, configs_of([settings(text)]))
     follow_settings(world)
     assert world.settings == before
+
+
+def test_an_edit_with_a_refused_field_is_not_applied_in_part():
+    world = world_of(settings(CLOSED))
+    before = world.settings
+    apply(world, configs_of([settings("discoverySelectors: [{}], outboundTrafficPolicy: {mode: ALLOW_ANY}")]))
+    follow_settings(world)
+    assert world.settings == before

@@ -1,10 +1,11 @@
-"""What ``sextant status`` warns of: lost volumes, hindered containers and closed Ingresses."""
+"""What ``sextant status`` warns of: lost volumes, hindered containers, closed Ingresses and a refused MeshConfig."""
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from sextant.client.resources import INGRESSCLASSES, INGRESSES, PERSISTENTVOLUMES
+from sextant.client.lookup import find
+from sextant.client.resources import CONFIGMAPS, INGRESSCLASSES, INGRESSES, PERSISTENTVOLUMES
 from sextant.client.rest import RestClient
 from sextant.cluster._stores import unclaimed_volumes
 from sextant.cluster.layout import Layout
@@ -18,6 +19,10 @@ from sextant.wire.http.messages import TransportError
 
 if TYPE_CHECKING:
     from sextant.mesh.model.config import Config
+    from sextant.mesh.model.push_context import World
+
+MESH_CONFIG: Final = "istio-system/istio"
+"""The ConfigMap that holds the MeshConfig."""
 
 
 async def object_warnings(layout: Layout, settings: ClusterSettings) -> list[str]:
@@ -29,6 +34,7 @@ async def object_warnings(layout: Layout, settings: ClusterSettings) -> list[str
         lines = await _checked("the volumes", _unused_volumes(layout, client)) if settings.node else []
         if any(system.name == "mesh" for system in chosen(settings)):
             lines += await _checked("the Ingresses", _closed_ingresses(client))
+            lines += await _checked("the MeshConfig", _unapplied_mesh_config(client))
         return lines
     finally:
         await client.close()
@@ -66,14 +72,40 @@ async def _closed_ingresses(client: RestClient) -> list[str]:
     ]
 
 
+async def _unapplied_mesh_config(client: RestClient) -> list[str]:
+    refusal = await mesh_config_refusal(client)
+    effect = "the mesh keeps its last valid settings, and cannot start again"
+    return [f"ConfigMap {MESH_CONFIG} is refused, so {effect}: {refusal}"] if refusal else []
+
+
+async def mesh_config_refusal(client: RestClient) -> str:
+    """Return why the mesh refuses the cluster's MeshConfig, or "" if it does not."""
+    namespace, name = MESH_CONFIG.split("/")
+    stored = await find(client, CONFIGMAPS, name, namespace) or {}
+    if not (text := (stored.get("data") or {}).get("mesh")):
+        return ""
+    from sextant.mesh.model.settings import refusals
+
+    return "; ".join(refusals(text))
+
+
 async def unenforced_restrictions(client: RestClient) -> list[tuple["Config", tuple[str, ...]]]:
     """Return each Ingress of the gateway, with the restrictions that close it since the gateway cannot enforce them."""
-    ingresses = (await client.list(INGRESSES, ""))["items"]
-    if not ingresses:  # the mesh's model is slow to load
+    world = await ingress_world(client)
+    if world is None:
         return []
-    from sextant.mesh.model.config import config_of
     from sextant.mesh.model.ingress import served_ingresses
     from sextant.mesh.model.ingress_annotations import annotations_of
+
+    return [(ingress, annotations_of(world, ingress).unenforced) for ingress in served_ingresses(world, "")]
+
+
+async def ingress_world(client: RestClient) -> World | None:
+    """Return the mesh's model of the Ingresses and their classes, or None if there is no Ingress."""
+    ingresses = (await client.list(INGRESSES, ""))["items"]
+    if not ingresses:  # the mesh's model is slow to load
+        return None
+    from sextant.mesh.model.config import config_of
     from sextant.mesh.model.push_context import World
 
     world = World()
@@ -81,4 +113,4 @@ async def unenforced_restrictions(client: RestClient) -> list[tuple["Config", tu
         world.put(config_of(INGRESSCLASSES.kind, stored))
     for stored in ingresses:
         world.put(config_of(INGRESSES.kind, stored))
-    return [(ingress, annotations_of(world, ingress).unenforced) for ingress in served_ingresses(world, "")]
+    return world

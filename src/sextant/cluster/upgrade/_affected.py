@@ -8,6 +8,7 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from sextant.api._projects import PROJECT_LABEL
 from sextant.api.docker_annotations import KEEP_FILES
@@ -15,11 +16,14 @@ from sextant.apimachinery import meta
 from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster._old_defaults import is_of_old_release
+from sextant.cluster.bundled.parts import CLUSTER_DNS
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision import _deferred_check
-from sextant.cluster.supervision._object_warnings import unenforced_restrictions
+from sextant.cluster.supervision._object_warnings import MESH_CONFIG, mesh_config_refusal, unenforced_restrictions
+from sextant.cluster.systems import chosen
 from sextant.cluster.upgrade._lost_exemptions import lost_destinations, lost_ports
+from sextant.cluster.upgrade._stopped_traffic import policies_without_dns, unserved_ingresses
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation._reporting import report_result, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
@@ -27,22 +31,31 @@ from sextant.wire.http.messages import TransportError
 
 _ANSWER_SECONDS = 20.0
 _WILL_CLOSE = "will answer 503 until you remove a restriction"
+_WILL_NOT_START = "will keep the mesh from starting"
 _NOT_CHECKED = "not checked whether the upgrade affects"
 
 Check = Callable[[RestClient], Awaitable[list[str]]]
 """Returns a sentence for each change: the objects, what will differ, and the remedy."""
 
 
-def report_affected(layout: Layout, settings: ClusterSettings) -> bool:
-    """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster.
+class Outages(NamedTuple):
+    """The effects that stop an upgrade before it begins."""
 
-    Return whether an Ingress may be closed: one will be, or they could not be listed.
-    """
+    closes_ingress: bool
+    """Whether an Ingress may be closed: one will be, or they could not be listed."""
+    stops_mesh: bool
+
+
+def report_affected(layout: Layout, settings: ClusterSettings) -> Outages:
+    """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster."""
     origin = _origin(layout, settings)
     lines = asyncio.run(_ask_cluster(layout, origin)) if origin else []
     for line in lines:
         report_warning(line)
-    return any(_WILL_CLOSE in line or line.startswith(f"{_NOT_CHECKED} Ingresses") for line in lines)
+    return Outages(
+        closes_ingress=any(_WILL_CLOSE in line or line.startswith(f"{_NOT_CHECKED} Ingresses") for line in lines),
+        stops_mesh=any(_WILL_NOT_START in line for line in lines),
+    )
 
 
 def defer_affected(layout: Layout, settings: ClusterSettings) -> None:
@@ -68,11 +81,17 @@ async def _ask_cluster(layout: Layout, origin: str) -> list[str]:
 
 
 def _checks(layout: Layout, *, is_from_0_1: bool) -> dict[str, Check]:
-    return {
+    settings = load_settings(layout) or ClusterSettings()
+    checks = {
         **(_FROM_0_1 if is_from_0_1 else _FROM_LATER),
         "exemptions from the port policy": partial(lost_ports, layout=layout, is_from_0_1=is_from_0_1),
         "exemptions from the egress policy": partial(lost_destinations, is_from_0_1=is_from_0_1),
     }
+    if any(system.name == "mesh" for system in chosen(settings)):
+        checks |= {"the MeshConfig": _refused_mesh_config, "hosts and their TLS Secrets": unserved_ingresses}
+    if CLUSTER_DNS not in settings.disabled:
+        checks["NetworkPolicies"] = policies_without_dns
+    return checks
 
 
 async def find_affected(client: RestClient, checks: Mapping[str, Check] | None = None) -> list[str]:
@@ -85,6 +104,11 @@ async def find_affected(client: RestClient, checks: Mapping[str, Check] | None =
         except (SextantError, TransportError, OSError) as error:
             lines.append(f"{_NOT_CHECKED} {subject}: {one_sentence(error)}")
     return lines
+
+
+async def _refused_mesh_config(client: RestClient) -> list[str]:
+    refusal = await mesh_config_refusal(client)
+    return [f"ConfigMap {MESH_CONFIG} {_WILL_NOT_START}: {refusal}"] if refusal else []
 
 
 async def _dev_projects(client: RestClient) -> list[str]:

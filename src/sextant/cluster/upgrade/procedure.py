@@ -68,7 +68,12 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool, c
     checks.require_startable(layout, settings)
     if isinstance(launcher, SystemdUnit):
         launcher.require_this_installation()
-    _require_open_ingresses(layout, settings, is_agreed=force or close_ingresses)
+    outages = report_affected(layout, settings)
+    if outages.stops_mesh:
+        with _safeguard(force=force):
+            raise SextantError("the mesh would not start: remove the refused fields from its MeshConfig")
+    if outages.closes_ingress and not (force or close_ingresses):
+        _require_closed_already(layout)
     plan = _plan(layout, launcher, own_build())
     with _safeguard(force=force):
         checks.require_other_members(layout, settings)
@@ -126,11 +131,9 @@ def _stop_containers(layout: Layout, earlier: Build | None) -> None:
             _engine_leftovers.stop_containers(layout)
 
 
-def _require_open_ingresses(layout: Layout, settings: ClusterSettings, *, is_agreed: bool) -> None:
-    """Name the affected objects, and raise if the upgrade would close an Ingress without the owner's consent."""
-    closes_ingress = report_affected(layout, settings)
-    is_closed_already = bool(running_build(layout).release)  # known from 0.3.0 on, which closes the same Ingresses
-    if closes_ingress and not (is_closed_already or is_agreed):
+def _require_closed_already(layout: Layout) -> None:
+    """Raise if the running build still serves the Ingresses that the upgrade would close."""
+    if not running_build(layout).release:  # known from 0.3.0 on, which closes the same Ingresses
         agree = to_type("upgrade", "--close-ingresses", layout=layout)
         raise SextantError(f"nothing was stopped: see the warnings on Ingresses, or accept an outage with '{agree}'")
 

@@ -136,11 +136,16 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
 
 def require_supported(text: str | bytes) -> None:
     """Raise SettingsError if a MeshConfig has a field that is refused, whatever else is wrong with it."""
+    if refused := refusals(text):
+        raise SettingsError(f"invalid mesh configuration: {'; '.join(refused)}")
+
+
+def refusals(text: str | bytes) -> list[str]:
+    """Return a reason for each field of a MeshConfig that is refused."""
     fields: JSONObject = {}
     with suppress(SettingsError):  # a text that cannot be read has no such field
         fields = _fields(text)
-    if refused := mesh_refusals(fields):
-        raise SettingsError(f"invalid mesh configuration: {'; '.join(refused)}")
+    return mesh_refusals(fields)
 
 
 def with_valid_fields(text: str, settings: MeshSettings) -> MeshSettings:

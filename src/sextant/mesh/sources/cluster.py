@@ -19,7 +19,7 @@ from sextant.mesh.model._without_effect import explained
 from sextant.mesh.model.config import SETTINGS_NAME, Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, KINDS
 from sextant.mesh.model.push_context import Key, World
-from sextant.mesh.model.settings import SettingsError, read_settings, require_supported, with_valid_fields
+from sextant.mesh.model.settings import SettingsError, read_settings, refusals, require_supported, with_valid_fields
 from sextant.mesh.sources.files import withdraw
 from sextant.mesh.validation.checks import admit
 
@@ -58,9 +58,12 @@ def follow_settings(world: World) -> None:
     """Load MeshConfig from the ``istio`` ConfigMap in the root namespace.
 
     Of an invalid one the valid fields apply, so that a restart does not lift their restrictions. All other settings
-    stay as they are.
+    stay as they are. Of one with a refused field nothing applies, since its other fields may rely on that one.
     """
     text = _settings_text(world)
+    if refused := refusals(text):
+        logger.error("ConfigMap %s: %s; the last valid settings stay", SETTINGS_NAME, "; ".join(refused))
+        return
     try:
         settings, idle = read_settings(text, world.base_settings)
     except SettingsError as error:

@@ -98,7 +98,7 @@ def ruleset(
     for number, policy in enumerate(policies):
         spec, home = policy.get("spec") or {}, meta.namespace(policy)
         own = [pod for pod in cluster.selected(spec, home) if pod.node == node]
-        ways = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+        ways = directions_of(policy)
         for way in (way for way in _SIDES if own and way in ways):
             chains[f"{way}_policy_{number}"] = [
                 f"{peers} {ports} accept".strip()
@@ -142,17 +142,33 @@ def ruleset(
     return f"{REMOVAL}table {TABLE} {{\n{sets}{body}}}\n"
 
 
+def directions_of(policy: JSONObject) -> list[str]:
+    """Return a policy's ``policyTypes``, or their default."""
+    spec = policy.get("spec") or {}
+    return spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+
+
+def allows_lookups(policy: JSONObject, namespaces: Mapping[str, Mapping[str, str]]) -> bool:
+    """Whether a policy's egress rules admit DNS over UDP. ``namespaces`` has each namespace's labels by name."""
+    return "UDP" in _lookup_protocols(policy.get("spec") or {}, meta.namespace(policy), namespaces)
+
+
 def _lookup_rules(spec: JSONObject, home: str, address: str, cluster: Cluster) -> Iterator[str]:
     """Yield the rules that admit the DNS lookups which a policy would allow to a pod of CoreDNS."""
-    server = PolicyPod(IPv4Network(address), "kube-system", "", _DNS_LABELS, {})
-    only_server = replace(cluster, members=[server])
+    for protocol in _lookup_protocols(spec, home, cluster.namespaces):
+        yield f"ip daddr {address} {_PROTOCOLS[protocol]} dport {DNS_PORT} accept"
+
+
+def _lookup_protocols(spec: JSONObject, home: str, namespaces: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    server = PolicyPod(IPv4Network(0), "kube-system", "", _DNS_LABELS, {})  # no ipBlock selects it
+    only_server = Cluster([server], namespaces)
     for rule in spec.get("egress") or ():
         selectors = [peer for peer in rule.get("to") or () if not peer.get("ipBlock")]
         if rule.get("to") and not any(only_server.selected(peer, home) for peer in selectors):
             continue
         for protocol in _DNS_PORT_NAMES:
             if not rule.get("ports") or any(_is_dns_port(entry, protocol) for entry in rule["ports"]):
-                yield f"ip daddr {address} {_PROTOCOLS[protocol]} dport {DNS_PORT} accept"
+                yield protocol
 
 
 def _is_dns_port(entry: JSONObject, protocol: str) -> bool:
