@@ -14,7 +14,8 @@ from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.generate._ingress_access import ACCESS
 from sextant.mesh.kubernetes.ingress_notices import notices
-from sextant.mesh.model.config import RULE_HOSTS_KEY, TLS_HOSTS_KEY
+from sextant.mesh.model._host_owners import earlier_routes_record
+from sextant.mesh.model.config import GATEWAY_HOSTS_KEY, RULE_HOSTS_KEY, TLS_HOSTS_KEY
 from sextant.mesh.model.ingress_tls import OWNERS_NAME
 from sextant.testing.mesh import LocalMesh
 from sextant.wire.http.basic_auth import basic_header
@@ -832,6 +833,26 @@ async def test_each_client_has_its_own_rate_limit(mesh, annotations, served):
         statuses = [(await get(mesh, "/", {"x-forwarded-for": client})).status for _ in range(10)]
         assert statuses == [200] * count + [503] * (10 - count)
         assert (await get(mesh, "/free", {"x-forwarded-for": client})).status == 200
+
+
+@pytest.mark.parametrize(("offered", "asked"), [("a.test", "'*'"), ("'*'", "a.test")])
+async def test_a_virtual_service_adds_paths_to_anothers_host_only_if_it_came_first(mesh, offered, asked):
+    def gateway(more=""):
+        server = f"{{port: {{number: 80, name: http, protocol: HTTP}}, hosts: [{offered}], {more}}}"
+        return obj("Gateway", f"selector: {{istio: ingressgateway}}, servers: [{server}]", "red/gate")
+
+    async def reached(*objects, **record):
+        tenants = (*tenant(mesh, "blue", "web-v1"), *tenant(mesh, "red", "web-v2"))
+        await serve(mesh, *tenants, ingress("blue/site"), *objects, obj("ConfigMap", "", OWNERS_NAME) | record)
+        return (await get(mesh, "/login")).workload, earlier_routes_record(mesh.control.world)
+
+    route = "{match: [{uri: {prefix: /login}}], route: [{destination: {host: other}}]}"
+    rival = obj("VirtualService", f"hosts: [{asked}], gateways: [gate], http: [{route}]", "red/site")
+    owned = {RULE_HOSTS_KEY: "a.test blue\n"}
+    assert await reached(gateway(), rival, data=owned) == ("web-v1", "")
+    assert await reached(gateway("tls: {httpsRedirect: true}"), rival, data=owned) == ("web-v1", "")
+    for record in ({}, owned | {GATEWAY_HOSTS_KEY: "a.test red\n"}):
+        assert await reached(gateway(), rival, data=record) == ("web-v2", "a.test red\n")
 
 
 async def test_a_host_has_one_owner_over_plain_http_unless_that_shares_it(mesh):

@@ -33,6 +33,7 @@ from sextant.mesh.generate.virtual_service_routes import (
     route_configuration,
     takes_everything,
 )
+from sextant.mesh.model._host_owners import may_route
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
@@ -84,6 +85,12 @@ class _Layout:
         if not self._is_tls_port_of_ingresses(socket):
             return tuple(names)
         return tuple(name for name in names if is_open_to_gateway(self.world, namespace, name.lower()))
+
+    def routes_open_to(self, namespace: str, socket: tuple[str, int], hosts: Sequence[str]) -> tuple[str, ...]:
+        """Return the ``hosts`` of plain HTTP without those that other namespaces' Ingresses have on ``socket``."""
+        if socket[1] != self.socket(80)[1] or not is_ingress_gateway(self.world, self.proxy):
+            return tuple(hosts)
+        return tuple(host for host in hosts if may_route(self.world, namespace, host.lower()))
 
     def shadows_ingresses(self, namespace: str, socket: tuple[str, int]) -> bool:
         """Whether a listener on another address of the Ingresses' TLS port would get other namespaces' connections."""
@@ -220,6 +227,9 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, socket: t
     if is_http:
         if terminates and not (names := layout.names_open_to(gateway.namespace, socket, names)):
             return
+        if not terminates:
+            names = layout.routes_open_to(gateway.namespace, socket, names)
+            bound = [(config, [*layout.routes_open_to(config.namespace, socket, hosts)]) for config, hosts in bound]
         name = (
             f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}" if terminates else f"http.{socket[1]}"
         )

@@ -9,8 +9,8 @@ from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.kubernetes.ingress_notices import SERVED, Notice, notices
-from sextant.mesh.model._host_owners import rule_owners_record
-from sextant.mesh.model.config import RULE_HOSTS_KEY, TLS_HOSTS_KEY
+from sextant.mesh.model._host_owners import earlier_routes_record, rule_owners_record
+from sextant.mesh.model.config import GATEWAY_HOSTS_KEY, RULE_HOSTS_KEY, TLS_HOSTS_KEY
 from sextant.mesh.model.ingress import is_served, served_ingresses
 from sextant.mesh.model.ingress_tls import OWNERS_NAME, owners_record
 from sextant.mesh.model.push_context import World
@@ -53,7 +53,11 @@ class IngressReporter:
 
     async def _record_owners(self) -> None:
         namespace = self._world.settings.root_namespace
-        data = {TLS_HOSTS_KEY: owners_record(self._world), RULE_HOSTS_KEY: rule_owners_record(self._world)}
+        data = {
+            TLS_HOSTS_KEY: owners_record(self._world),
+            RULE_HOSTS_KEY: rule_owners_record(self._world),
+            GATEWAY_HOSTS_KEY: earlier_routes_record(self._world),
+        }
         known = self._world.peek("ConfigMap", namespace, OWNERS_NAME)
         if any((known.spec.get(key, "") if known else "") != text for key, text in data.items()):
             wanted = {"metadata": {"name": OWNERS_NAME, "namespace": namespace}, "data": data}

@@ -19,7 +19,8 @@ SETTINGS_NAME: Final = "istio"
 """The ConfigMap of the root namespace that holds the MeshConfig."""
 TLS_HOSTS_KEY: Final = "tls-hosts.v1"
 RULE_HOSTS_KEY: Final = "rule-hosts.v1"
-"""The key of the ConfigMap that records which namespace owns each TLS host of the Ingresses."""
+GATEWAY_HOSTS_KEY: Final = "gateway-hosts.v1"
+"""The keys of the ConfigMap that records which namespaces may serve the hosts of the Ingresses."""
 _CONFIG_MAP_KEYS: Final = frozenset(
     {
         "ca.crt",
@@ -31,6 +32,7 @@ _CONFIG_MAP_KEYS: Final = frozenset(
         DISABLED_KEY,
         TLS_HOSTS_KEY,
         RULE_HOSTS_KEY,
+        GATEWAY_HOSTS_KEY,
     }
 )
 

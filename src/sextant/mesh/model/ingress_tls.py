@@ -104,9 +104,14 @@ def claims_by_host(world: World) -> Mapping[str, Sequence[Claim]]:
 @derived
 def _recorded(world: World, key: str) -> Mapping[str, str]:
     """Return the namespace that one of the record's keys has for each host."""
+    return dict(recorded_lines(world, key))
+
+
+def recorded_lines(world: World, key: str) -> list[tuple[str, str]]:
+    """Return the host and the namespace of each line that one of the record's keys has."""
     record = world.get("ConfigMap", world.settings.root_namespace, OWNERS_NAME)
     lines = map(str.split, record.spec.get(key, "").splitlines() if record else ())
-    return {words[0]: words[1] for words in lines if len(words) == 2}
+    return [(words[0], words[1]) for words in lines if len(words) == 2]
 
 
 @derived
