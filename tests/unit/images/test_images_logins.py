@@ -215,3 +215,12 @@ async def test_what_a_namespace_names_is_not_pulled_with_the_users_login(registr
         await fetch_file(location, 1 << 20, egress=egress)
     with pytest.raises(PermissionDeniedError):
         await Storage(Mock(), "tenant", egress=egress).load(location)
+
+
+@pytest.mark.parametrize("read", [access.user_access, access.user_credentials])
+def test_a_login_file_that_leads_nowhere_is_an_error(tmp_path, monkeypatch, read):
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    read()
+    (tmp_path / "config.json").symlink_to("unmounted")
+    with pytest.raises(SextantError, match=r"config\.json: it is a link to unmounted, which does not exist"):
+        read()

@@ -562,6 +562,19 @@ async def test_the_machines_login_serves_pods_after_their_own(world: World, monk
     assert f"the machine's registry logins are not used: {file}" in caplog.text
 
 
+async def test_a_login_file_that_leads_nowhere_fails_pulls_only(world: World) -> None:
+    (file := world.directory / "config.json").symlink_to("unmounted/config.json")
+    await world.start()
+    await world.create(world.pod_of("private"))
+    waiting = await world.until_waiting("private", "ErrImagePull")
+    assert f"cannot read configuration file {file}: it is a link to unmounted/config.json" in waiting["message"]
+    file.unlink()
+    await world.until_ready("private")
+    file.symlink_to("unmounted/config.json")
+    await world.create(world.pod_of("second", world.container("main", imagePullPolicy="IfNotPresent")))
+    await world.until_ready("second")
+
+
 async def test_sidecars_do_not_wait_for_their_turn_beyond_the_grace_period(world: World) -> None:
     names = ["a", "b", "c", "d", "e"]
     world.runtime.stop_seconds = dict.fromkeys([*names, "main"], 100.0)

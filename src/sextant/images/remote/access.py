@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from sextant.foundation import _presence
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import InvalidArgumentError
@@ -150,7 +151,9 @@ def _user_config() -> tuple[bytes, str]:
     file = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     try:
         data = file.read_bytes()
-    except FileNotFoundError, NotADirectoryError:
+    except (FileNotFoundError, NotADirectoryError) as absence:
+        if cause := _presence.why_dangling(file):
+            raise InvalidArgumentError(f"cannot read configuration file {file}: {cause}") from absence
         data = b""
     except OSError as problem:
         logger.warning("the logins in %s are not used: %s", file, problem.strerror)

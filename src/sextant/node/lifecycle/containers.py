@@ -10,6 +10,7 @@ from typing import Any
 
 from sextant.cri.annotations import LOG_MAX_BYTES, LOG_MAX_FILES
 from sextant.foundation import tracing
+from sextant.foundation.errors import ConfigError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import with_login_source
 from sextant.node.cri import RESTART_ROUND, CRIError
@@ -106,9 +107,11 @@ class ContainerStarter:
         pull, by default the container in ``start``.
         """
         services, name = self._services, wanted.get("image") or ""
-        secrets, machine_logins = await services.pull_secrets(pod), services.machine_logins()
-        credentials = every_credential(name, secrets, machine_logins)
+        secrets = await services.pull_secrets(pod)
+        machine_logins: Mapping[str, JSONObject] = {}
         try:
+            machine_logins = await self._machine_logins(wanted)
+            credentials = every_credential(name, secrets, machine_logins)
             image = await services.images.ensure(
                 (pod["metadata"]["uid"], waiter or start.name, start.attempt), wanted, credentials, self._wake
             )
@@ -125,6 +128,15 @@ class ContainerStarter:
             raise StartError(error.reason, message, error.retry_seconds) from error
         services.event(pod, "Normal", "Pulled", image.story, container)
         return image
+
+    async def _machine_logins(self, wanted: JSONObject) -> Mapping[str, JSONObject]:
+        """Return the machine's logins. If they cannot be read, only an image that needs a pull fails."""
+        try:
+            return self._services.machine_logins()
+        except ConfigError as error:
+            if await self._services.images.needs_pull(wanted):
+                raise ImageError("ErrImagePull", str(error)) from error
+            return {}
 
     async def _config(
         self,

@@ -119,6 +119,11 @@ class ImageManager:
         self._check_backoff(key[0], name)
         raise ImagePending(self._join(key, name, [auth] if isinstance(auth, dict) else auth or (), wake))
 
+    async def needs_pull(self, container: Mapping[str, Any]) -> bool:
+        """Whether ``ensure`` would ask a registry for the container's image."""
+        policy = container.get("imagePullPolicy")
+        return policy == "Always" or (policy != "Never" and await self._present(container.get("image") or "") is None)
+
     def forget(self, uid: str) -> None:
         """Drop a deleted pod's state. Its pulls continue, since a replacement pod may need the images."""
         for place in [place for place in self._backoffs if place[0] == uid]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import ImageError
 from sextant.images.oci.documents import decode
@@ -22,12 +23,17 @@ class _DockerConfig(msgspec.Struct, rename="camel"):
 
 
 def read_logins(file: Path) -> dict[str, JSONObject]:
-    """Return the ``auths`` of ``file``. A missing file has none, and one that cannot be used is a warning."""
-    try:
-        config = decode(file.read_bytes(), _DockerConfig, str(file))
-    except FileNotFoundError:
+    """Return the ``auths`` of ``file``. A missing file has none, and a malformed one is a warning.
+
+    Raises:
+        ConfigError: it cannot be read, or is a link that leads nowhere.
+
+    """
+    if (data := _presence.read_settings(file)) is None:
         return {}
-    except (OSError, ImageError) as problem:
+    try:
+        config = decode(data, _DockerConfig, str(file))
+    except ImageError as problem:
         logger.warning("the machine's registry logins are not used: %s", problem)
         return {}
     if config.creds_store or config.cred_helpers:
