@@ -1,5 +1,7 @@
 """What Compose services need of each other, within a project and between projects, on a real node."""
 
+import re
+
 import pytest
 
 from tests.e2e.test_e2e_compose_meaning import Folder
@@ -81,6 +83,22 @@ def test_a_stopped_service_holds_no_port(compose, other, form):
     other("stop")
     compose("start")
     until(lambda: other.ask(5091) == "first", 60)
+
+
+def test_under_dev_a_node_with_root_gives_port_80(cluster):
+    (compose, folder), (rival, rivals_folder) = with_dev(cluster, "low"), with_dev(cluster, "rival")
+    compose.define(web=server("first", ports=["80:80"]))
+    rival.define(site=server("second", ports=["80:80"]))
+    for _ in range(2):
+        done = folder.dev("--once")
+        assert (done.code, "8080" in done.out + done.err, compose.ask(80)) == (0, False, "first"), done.err
+    refused = rivals_folder.dev("--once")
+    assert (refused.code, "cannot be published at port 80" in refused.err) == (1, True), refused.err
+    assert (rivals_folder.dev("--once", "--any-port").code, rival.ask(8080)) == (0, "second")
+    rival.define(site=server("second", ports=["5000:443"]))
+    refused = rivals_folder.dev("--once")
+    assert re.search(r"the line '[-\w]+ 127\.0\.0\.1:5000'", refused.err), refused.err
+    assert [one.dev("--delete").code for one in (folder, rivals_folder)] == [0, 0]
 
 
 def test_under_dev_a_service_is_confined_runs_once_and_needs_its_external_resources(cluster):

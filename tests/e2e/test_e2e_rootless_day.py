@@ -441,3 +441,15 @@ def test_slirp4netns_is_started_again_and_its_loss_is_reported(rootless_docker):
         assert sextant(rootless_docker, "status").code == 0
     finally:
         rootless_docker.ok("DELETE", f"/containers/{container}", force=1)
+
+
+def test_dev_says_why_it_cannot_give_port_80(rootless_docker, folder):
+    web = {"image": "busybox", "command": "httpd -f -p 80", "stop_signal": "KILL", "ports": ["80:80"]}
+    (folder / "compose.yaml").write_text(json.dumps({"services": {"web": web}}))
+    try:
+        refused = sextant(rootless_docker, "dev", "--once", cwd=folder)
+        assert (refused.code, "port 80, as the cluster runs without root" in refused.err) == (1, True), refused.err
+        moved = sextant(rootless_docker, "dev", "--once", "--any-port", cwd=folder)
+        assert (moved.code, "localhost:8080" in moved.out + moved.err) == (0, True), moved.err
+    finally:
+        sextant(rootless_docker, "dev", "--delete", cwd=folder)

@@ -80,6 +80,8 @@ class Claim:
 def local_ports(service: JSONMapping) -> dict[int, int]:
     """Return the local port for each published port of a Service: the same number, plus 8000 below 1024.
 
+    With the annotation ``EXACT_PORT``, nothing is added.
+
     Raises:
         ValueError: the Service's annotation is malformed.
 
@@ -90,7 +92,7 @@ def local_ports(service: JSONMapping) -> dict[int, int]:
     ports = [port["port"] for port in spec.get("ports") or () if (port.get("protocol") or "TCP") == "TCP"]
     annotation = (service["metadata"].get("annotations") or {}).get(PORTS_ANNOTATION)
     if annotation is None:
-        return {port: port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in ports}
+        return _usual_local_ports(service, ports)
     chosen = {}
     for pair in filter(None, annotation.replace(" ", "").split(",")):
         port, _, local = (int(part) if part.isascii() and part.isdecimal() else 0 for part in pair[:16].partition(":"))
@@ -110,7 +112,13 @@ def local_udp_ports(service: JSONMapping) -> dict[int, int]:
     if not is_wanted or spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
         return {}
     ports = [port["port"] for port in spec.get("ports") or () if port.get("protocol") == "UDP"]
-    return {port: port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in ports}
+    return _usual_local_ports(service, ports)
+
+
+def _usual_local_ports(service: JSONMapping, ports: list[int]) -> dict[int, int]:
+    is_exact = docker_annotations.annotation(service, docker_annotations.EXACT_PORT) == "true"
+    offset = 0 if is_exact else PRIVILEGED_PORT_OFFSET
+    return {port: port + offset * (port < FIRST_UNPRIVILEGED_PORT) for port in ports}
 
 
 def load_balancer_claim(service: JSONMapping, local_port: int, protocol: str = "TCP") -> Claim:

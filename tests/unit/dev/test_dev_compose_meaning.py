@@ -1,20 +1,26 @@
 """Compose's exact meaning: the translation, a project's place, and its ports."""
 
+import socket
+from contextlib import nullcontext
+from unittest.mock import AsyncMock
+
 import pytest
 
 from sextant._project.builds.options import DevOptions
-from sextant._project.deploying import ports
+from sextant._project.deploying import low_ports, ports
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.placement import Placer
 from sextant._project.records import find_project
 from sextant._project.workloads.completion import LocalNode, complete, restart_notes
 from sextant.api._projects import PublishedPort, services_of
+from sextant.api.hostports import local_ports, local_udp_ports
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.client._project_ports import release_idle_ports
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
 from sextant.node.dns.zone import build_zone
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.ports import free_port
 
 
 def options_of(folder, services="db: {image: x}", rest="", *, is_exact=True):
@@ -72,11 +78,62 @@ def test_a_port_that_the_file_names_is_given_or_refused(tmp_path, monkeypatch, w
     assert deploy("blog", first, any_port=True)[0]["spec"]["ports"][0]["port"] == 8080
 
 
-def test_a_privileged_port_is_refused_unless_the_file_leaves_the_choice(tmp_path):
-    ports.refuse_privileged_ports(list(objects_of(options_of(tmp_path, "a: {image: x, ports: [80]}")).values()))
-    named = list(objects_of(options_of(tmp_path, "a: {image: x, ports: ['80:80']}")).values())
-    with pytest.raises(DevError, match=r"port 80, .*--any-port takes 8080"):
-        ports.refuse_privileged_ports(named)
+def low_services(folder, written):
+    objects = objects_of(options_of(folder, f"a: {{image: x, ports: ['{written}']}}"))
+    return low_ports.low_port_services(list(objects.values()))
+
+
+@pytest.mark.parametrize(
+    ("has_feature", "is_rootless", "cause"),
+    [(True, False, ""), (True, True, "runs without root"), (False, False, "an older Sextant")],
+)
+async def test_a_low_port_is_refused_only_if_the_node_cannot_bind_it(
+    tmp_path, monkeypatch, has_feature, is_rootless, cause
+):
+    monkeypatch.setattr(low_ports, "first_unprivileged_port", lambda: 443)
+    monkeypatch.setattr(low_ports, "nodes_have", AsyncMock(return_value=has_feature))
+    lowest = await low_ports.lowest_port(None, is_rootless=is_rootless)
+    assert low_services(tmp_path, "80") == []
+    web, secure = low_services(tmp_path, "80:80"), low_services(tmp_path, "443:443")
+    with pytest.raises(DevError, match=f"port 80, .*{cause}.*--any-port takes 8080") if cause else nullcontext():
+        low_ports.require_low_ports(web, lowest)
+    low_ports.ask_for_low_ports(web + secure, lowest)
+    assert local_ports(web[0]) | local_ports(secure[0]) == {
+        80: 8080 if cause else 80,
+        443: 443 if has_feature else 8443,
+    }
+
+
+@pytest.mark.parametrize("protocol", ["tcp", "udp"])
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_a_user_who_may_not_bind_a_low_port_gets_it_from_the_node_if_it_is_free(
+    tmp_path, monkeypatch, protocol, is_taken
+):
+    def bind(_socket, address):
+        if address[1] < 1024:
+            raise PermissionError
+
+    def deploy(**options):
+        services = low_services(tmp_path, f"80:80/{protocol}")
+        low_ports.ask_for_low_ports(services, low_ports.LowestPort(1))
+        ports.expose(services, {}, ports.LocalPorts([], "shop", **options), None)
+        return list((local_ports(services[0]) | local_udp_ports(services[0])).values())
+
+    monkeypatch.setattr(socket.socket, "bind", bind)
+    monkeypatch.setattr(ports, "is_bound", lambda *_: is_taken)
+    with pytest.raises(DevError, match=r"port 80.*(in use|taken).*--any-port") if is_taken else nullcontext():
+        assert deploy() == [80]
+    assert deploy(any_port=True) == [8080 if is_taken else 80]
+
+
+@pytest.mark.parametrize(("protocol", "kind"), [("tcp", socket.SOCK_STREAM), ("udp", socket.SOCK_DGRAM)])
+@pytest.mark.parametrize(("address", "is_bound"), [("127.0.0.1", True), ("127.0.0.53", False)])
+def test_the_kernels_table_shows_who_has_a_port_of_loopback(protocol, kind, address, is_bound):
+    with socket.socket(type=kind) as server:
+        server.bind((address, free_port()))
+        if protocol == "tcp":
+            server.listen()
+        assert low_ports.is_bound(server.getsockname()[1], protocol) == is_bound
 
 
 def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):

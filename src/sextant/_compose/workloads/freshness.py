@@ -62,9 +62,11 @@ def _has_moved(session: Session, service: ProjectService) -> bool:
     """Whether a service lacks a port that it asks for, which may be free by now, or which the registry took back."""
     entries = session.definition.services[service.name].get("ports", ()) if session.definition else ()
     declared = {int(text) for entry in entries if (text := str(entry.get("published"))).isdecimal()} - {0}
-    wanted = {port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in declared}
+    published = {port.published for port in service.ports}
+    shifted = {port for port in declared - published if port < FIRST_UNPRIVILEGED_PORT}
+    wanted = (declared - shifted) | {port + PRIVILEGED_PORT_OFFSET for port in shifted}
     if wanted.intersection(start_ports("registry")):
         settings = load_settings(session.layout)
         if settings and "registry" in settings.added:
             return True
-    return not wanted <= {port.published for port in service.ports}
+    return not wanted <= published

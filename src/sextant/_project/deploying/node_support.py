@@ -69,9 +69,14 @@ def _has_private_files(obj: JSONObject) -> bool:
 
 async def nodes_lend_ports(client: RestClient) -> bool:
     """Whether the nodes are known to lend the registry's port, which came with ``LIFECYCLE_FEATURE``."""
+    return await nodes_have(client, docker.LIFECYCLE_FEATURE)
+
+
+async def nodes_have(client: RestClient, feature: str) -> bool:
+    """Whether it is known that none of Sextant's running nodes lacks a feature."""
     with suppress_status(HTTPStatus.FORBIDDEN):
         nodes = (await client.list(NODES))["items"] or ()
-        return not any(_is_outdated(node, docker.LIFECYCLE_FEATURE) for node in nodes)
+        return not any(_is_outdated(node, feature) for node in nodes)
     return False
 
 

@@ -7,13 +7,14 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from sextant._docker.model.ports import TLS_PORTS, looks_like_registry
+from sextant._project.deploying.low_ports import is_bound
 from sextant._project.deploying.node_support import nodes_lend_ports
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import (
-    ANY_PORT_ANNOTATION,
     PROJECT_LABEL,
     PUBLISHES_ANNOTATION,
     describe,
+    names_its_port,
     publishes_at_localhost,
     service,
 )
@@ -142,7 +143,7 @@ class LocalPorts:
         if obstacle := self._obstacle(port, wanted_by, None if is_own and port not in self._given else holder):
             raise PortInUseError(f"{obstacle}: choose another port with --port")
         if not holder:
-            require_free(LOOPBACK, port, "--port")
+            _require_free(port)
         self._given.add(port)
         return port
 
@@ -181,7 +182,7 @@ class LocalPorts:
             self.warnings.append(f"{name} is published at port {chosen} in place of {wanted}: {reason}")
 
     def needs_its_port(self, obj: JSONObject) -> bool:
-        return _names_its_port(obj) and not self._any_port
+        return names_its_port(obj) and not self._any_port
 
     def require_movable(self, obj: JSONObject, problem: str) -> None:
         """Raise ``DevError`` with the ``problem`` if a Service must have the port that its Compose file names."""
@@ -189,12 +190,10 @@ class LocalPorts:
             raise DevError(f"{problem}; {_ANY_PORT_REMEDY}")
 
     def _why_not(self, port: int, wanted_by: JSONObject) -> str:
-        if port < FIRST_UNPRIVILEGED_PORT:
-            return f"ports below {FIRST_UNPRIVILEGED_PORT} are privileged"
         try:
             if obstacle := self._obstacle(port, wanted_by, self._holders.get(port)):
                 return obstacle
-            require_free(LOOPBACK, port, "--port")
+            _require_free(port)
         except (PortInUseError, PublishingRefusedError) as error:
             return str(error).partition("; ")[0]  # without the remedy
         return "it keeps the port of its earlier deployment"
@@ -238,7 +237,7 @@ class LocalPorts:
         if declared not in self._holders and (self.needs_its_port(wanted_by) or not is_lent):
             with contextlib.suppress(PortInUseError, PublishingRefusedError):
                 return self.claim(declared, wanted_by)
-        return self.choose(declared, wanted_by)
+        return self.choose(declared + PRIVILEGED_PORT_OFFSET * (declared < FIRST_UNPRIVILEGED_PORT), wanted_by)
 
     def choose_udp(self, declared: int, wanted_by: JSONObject) -> int:
         """Choose and reserve a UDP port: the ``declared`` one, else the Service's present one, else one from 8080."""
@@ -253,21 +252,6 @@ class LocalPorts:
                 return port
         self._require_publishing(wanted_by)
         raise DevError(f"neither the UDP port {declared} nor one from {_FALLBACK_PORTS[0]} is free")
-
-
-def _names_its_port(obj: JSONObject) -> bool:
-    return bool(annotation(obj, PUBLISHES_ANNOTATION)) and not annotation(obj, ANY_PORT_ANNOTATION)
-
-
-def refuse_privileged_ports(objects: Sequence[JSONObject]) -> None:
-    """Raise if a Compose file names a port of the machine that no Service gets."""
-    for obj in filter(_names_its_port, objects):
-        if (port := obj["spec"]["ports"][0]["port"]) < FIRST_UNPRIVILEGED_PORT:
-            raise DevError(
-                f"{annotation(obj, PUBLISHES_ANNOTATION)} cannot be published at port {port}, as a workload gets no "
-                f"port below {FIRST_UNPRIVILEGED_PORT}: --any-port takes {port + PRIVILEGED_PORT_OFFSET} or another "
-                "free one, and the containers of 'sextant dev --docker' can have it"
-            )
 
 
 def _tcp_claim(port: int, obj: JSONObject) -> Claim:
@@ -293,9 +277,20 @@ def _runs_registry(obj: JSONObject) -> bool:
     return any(looks_like_registry(container.get("image", ""), variables) for container in containers)
 
 
-def _is_free_for_tcp(port: int) -> bool:
+def _require_free(port: int) -> None:
+    """Raise ``PortInUseError`` if a TCP port of loopback is taken. The node may bind one that this user may not."""
     try:
         require_free(LOOPBACK, port, "--port")
+    except PortInUseError as error:
+        if not isinstance(error.__cause__, PermissionError):
+            raise
+        if is_bound(port, "tcp"):
+            raise PortInUseError(f"port {port} on {LOOPBACK} cannot be used: address already in use") from error
+
+
+def _is_free_for_tcp(port: int) -> bool:
+    try:
+        _require_free(port)
     except PortInUseError:
         return False
     return True
@@ -304,6 +299,8 @@ def _is_free_for_tcp(port: int) -> bool:
 def _is_free_for_udp(port: int) -> bool:
     try:
         bound_socket((LOOPBACK, port)).close()
+    except PermissionError:  # the node may bind it
+        return not is_bound(port, "udp")
     except OSError:
         return False
     return True
@@ -317,7 +314,7 @@ def _expose_udp(objects: Sequence[JSONObject], ports: LocalPorts) -> None:
                 obj["spec"]["ports"][0]["port"] = chosen = ports.choose_udp(local, obj)
                 if chosen != declared:
                     name = obj["metadata"]["annotations"][PUBLISHES_ANNOTATION]
-                    reason = "privileged" if declared < FIRST_UNPRIVILEGED_PORT else "taken"
+                    reason = "taken" if local == declared else "privileged"
                     ports.require_movable(obj, f"{name} cannot be published at UDP port {declared}, which is {reason}")
                     ports.warnings.append(f"{name} is published at UDP port {chosen}, as {declared} is {reason}")
 

@@ -86,6 +86,11 @@ def publishes_at_localhost(obj: JSONObject) -> bool:
     return PUBLISHES_ANNOTATION in (obj["metadata"].get("annotations") or {})
 
 
+def names_its_port(obj: JSONObject) -> bool:
+    """Whether ``obj`` is such a LoadBalancer, and the Compose file gives it a port of the machine."""
+    return publishes_at_localhost(obj) and ANY_PORT_ANNOTATION not in obj["metadata"]["annotations"]
+
+
 def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> None:
     """Set ``image`` on a container of the workload ``obj``, and enable OpenTelemetry SDK injection.
 

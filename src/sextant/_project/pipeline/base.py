@@ -20,6 +20,13 @@ from sextant._project.copy_back.declarations import Declarations
 from sextant._project.copy_back.fetched import FetchedFiles, keep_for_fetching
 from sextant._project.copy_back.salvaged import SalvagedFiles
 from sextant._project.deploying.applying import Deployer
+from sextant._project.deploying.low_ports import (
+    LowestPort,
+    ask_for_low_ports,
+    low_port_services,
+    lowest_port,
+    require_low_ports,
+)
 from sextant._project.deploying.networks import join_networks, leave_other_networks, require_networks
 from sextant._project.deploying.node_support import check_node_support
 from sextant._project.deploying.ownership import Owner
@@ -28,7 +35,6 @@ from sextant._project.deploying.ports import (
     expose,
     free_idle_ports,
     read_ownership,
-    refuse_privileged_ports,
 )
 from sextant._project.deploying.pulls import LoginPulls
 from sextant._project.deploying.remote_claims import remote_claims
@@ -205,12 +211,17 @@ class ProjectPipeline(abc.ABC):
         if not self.target.is_local:
             await require_external(self.client, project, self.target.namespace, None)
             return
-        if not self.options.any_port:
-            refuse_privileged_ports(project.objects)
+        if not self.options.any_port and (low := low_port_services(project.objects)):
+            require_low_ports(low, await self._lowest_port())
         await require_networks(self.client, [name for names in compose.external_networks.values() for name in names])
         if compose.external_claims:
             node = (load_settings(self.target.layout) or ClusterSettings()).effective_node_name
             await require_external(self.client, project, self.target.namespace, node)
+
+    async def _lowest_port(self) -> LowestPort:
+        node = self.target.local_node
+        assert node is not None, "only the local cluster publishes ports"
+        return await lowest_port(self.client, is_rootless=node.is_rootless)
 
     async def _review(self, objects: list[JSONObject]) -> None:
         discovery, namespace = self._deployer.discovery, self.target.namespace
@@ -235,6 +246,8 @@ class ProjectPipeline(abc.ABC):
             await self._remove_containers(keeps_files=True)
             owner = Owner(self.options.name, self.target.namespace)
             await join_networks(self.client, owner, release.project.contents.compose.namespace_labels)
+            if low := low_port_services(objects):
+                ask_for_low_ports(low, await self._lowest_port())
             await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]

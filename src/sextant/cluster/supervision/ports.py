@@ -25,7 +25,7 @@ def require_free(address: str, port: int, flag: str) -> None:
             probe.bind((address, port))
         except PermissionError as error:
             raise PortInUseError(
-                f"port {port} on {address} cannot be used: ports below {_first_unprivileged()} belong to root; "
+                f"port {port} on {address} cannot be used: ports below {first_unprivileged_port()} belong to root; "
                 f"choose another port with {flag}"
             ) from error
         except OSError as error:
@@ -37,7 +37,8 @@ def require_free(address: str, port: int, flag: str) -> None:
             ) from error
 
 
-def _first_unprivileged() -> int:
+def first_unprivileged_port() -> int:
+    """Return the lowest port that any user may bind."""
     setting = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
     return int(setting.read_text()) if setting.exists() else 1024
 

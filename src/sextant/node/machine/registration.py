@@ -42,6 +42,7 @@ DECLARED_FEATURES = (
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",
     docker_annotations.NODE_FEATURE,
+    docker_annotations.EXACT_PORT_FEATURE,
     docker_annotations.LIFECYCLE_FEATURE,
     docker_annotations.OWNERS_FEATURE,
 )

@@ -2,10 +2,10 @@
 
 UDP ports are published too where a Service asks for that.
 
-A Service never gets a privileged port, nor one that the port guard refuses. Of two Services that want one port, the one
-that has it keeps it; the other gets a warning event and is tried again. Any Service gives way to a pod that needs the
-port of the machine, unless the port guard refuses that pod. A Compose service may borrow the port of a registry that
-is off.
+A Service gets a privileged port only if it asks for exactly that, and never one that the port guard refuses. Of two
+Services that want one port, the one that has it keeps it; the other gets a warning event and is tried again. Any
+Service gives way to a pod that needs the port of the machine, unless the port guard refuses that pod. A Compose service
+may borrow the port of a registry that is off.
 """
 
 import asyncio
