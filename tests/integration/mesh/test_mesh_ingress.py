@@ -528,6 +528,7 @@ async def test_the_class_nginx_is_served_with_its_defaults_until_it_exists(mesh)
     received = (await get(mesh, "/deep", forged)).received
     assert [received.get(name) for name in forged] == ["127.0.0.1", "http", "http", None, None]
     assert (received["x-forwarded-for"], received["x-real-ip"]) == ("127.0.0.1", "127.0.0.1")
+    assert "x_real_ip" not in (await get(mesh, "/deep", {"x_real_ip": "192.0.2.7"})).received
     await serve(mesh, site, ingress("b", "/b"), ingress_class("nginx", "k8s.io/ingress-nginx"))
     assert (await get(mesh, "/deep")).status == 404
 

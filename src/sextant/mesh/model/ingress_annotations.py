@@ -95,6 +95,7 @@ class Annotations:
     satisfies_any: bool = False
     """Whether one of an allowed address, a password and the consent of ``external_auth`` suffices."""
     canary: CanaryRules = _NO_CANARY
+    is_nginx: bool = False
     has_nginx_defaults: bool = False
     request_headers: tuple[Header, ...] = ()
     response_headers: tuple[Header, ...] = ()
@@ -105,7 +106,7 @@ class Annotations:
     @property
     def drops_underscores(self) -> bool:
         """Whether request headers with underscores are removed. CGI would take X_User for an X-User that is set."""
-        return self.has_nginx_defaults or bool(self.request_headers)
+        return self.is_nginx or bool(self.request_headers)
 
     @property
     def is_restricted(self) -> bool:
@@ -149,6 +150,7 @@ def annotations_of(_world: World, ingress: Config) -> Annotations:
         canary=read_canary_rules(reader) if is_canary else _NO_CANARY,
         external_auth=read_external_auth(reader),
         satisfies_any=reader.text("satisfy", "any|all", "any or all") == "any",
+        is_nginx=is_nginx_class(ingress),
         has_nginx_defaults=has_defaults,
         request_headers=(*([Header("x-forwarded-prefix", prefix)] if prefix else ()), *snippet.request_headers),
         response_headers=tuple(snippet.response_headers),
