@@ -57,6 +57,13 @@ def bind(source, *, is_writable=True):
     return {"Type": "bind", "Source": str(source), "RW": is_writable}
 
 
+def test_a_pods_own_folder_below_the_kubelets_is_named(cli, data):
+    store(data, pod("csi", host("/var/lib/kubelet")), pod("db", host("/var/lib/kubelet/mydata")))
+    assert warnings(cli("backup", "b.tar")) == [
+        "warning: the backup lacks '/var/lib/kubelet/mydata' of the pod shop/db"
+    ]
+
+
 def test_what_holds_no_data_is_not_named(cli, data, tmp_path):
     os.mkfifo(pipe := tmp_path / "pipe")
     own = ["/var/lib/kubelet/plugins", "/var/log", "/var/log/pods", "/sys", "/run/agent", data.node / "volumes/saved"]

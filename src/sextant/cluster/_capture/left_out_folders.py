@@ -23,9 +23,14 @@ WRITER_KEYS = (_RECORD_KEYS, *(f"/registry/{plural}/".encode() for plural in _WI
 """The prefixes of the objects that may mount something. A workload has its data also while it has no pod."""
 _OF_THE_NODE = (
     *("/dev", "/proc", "/sys", "/run", "/var/run", "/lib/modules", "/etc/cni", "/opt/cni"),
-    *("/var/lib/kubelet", "/var/log/pods", "/var/log/containers"),
+    *("/var/log/pods", "/var/log/containers"),
+    *(
+        f"/var/lib/kubelet/{name}"
+        for name in ("device-plugins", "plugins", "plugins_registry", "pod-resources", "pods")
+    ),
 )
-_NODE_LOGS = "/var/log"
+_PARENTS_OF_THE_NODES = ("/var/log", "/var/lib/kubelet")
+"""Agents mount these for the node's files in them. Another folder below them may hold data."""
 _REMOVABLE_DISKS = ("/run/media",)
 _SPECIAL_FILES = ("Socket", "CharDevice", "BlockDevice")
 
@@ -89,7 +94,7 @@ def _written_places(pod: JSONObject) -> Iterator[str]:
 
 
 def _may_hold_data(place: str) -> bool:
-    if place == _NODE_LOGS or (is_within(place, _OF_THE_NODE) and not is_within(place, _REMOVABLE_DISKS)):
+    if place in _PARENTS_OF_THE_NODES or (is_within(place, _OF_THE_NODE) and not is_within(place, _REMOVABLE_DISKS)):
         return False
     try:
         mode = Path(place).stat().st_mode
