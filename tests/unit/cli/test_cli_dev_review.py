@@ -115,8 +115,8 @@ def test_somebody_elses_secret_is_neither_overwritten_nor_deleted_until_it_is_ad
     assert (refused.code, f"secret/db in {other}" in refused.err, "--adopt" in refused.err) == (2, True, True)
     assert project.kube("get", "configmap", "a", "-n", project.name).code == 1, "nothing is applied"
     assert (project.dev("--delete").code, password()) == (0, b"only-copy")
-    assert (project.dev("--once", "--adopt").code, password()) == (0, b"changeme")
-    assert project.dev("--once").code == 0
+    assert (project.dev("--once", "--adopt", "--yes").code, password()) == (0, b"changeme")
+    assert project.dev("--once", "--yes").code == 0
     assert (project.dev("--delete").code, password()) == (0, None)
     assert project.kube("get", "namespace", other).code == 0
 
@@ -154,6 +154,9 @@ def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
         (obj("v1", "PersistentVolume", "a", spec={"local": {"path": "/marker"}}), "mounts the host's /marker"),
         (obj("tekton.dev/v1", "Task", "a", spec={"steps": [{"securityContext": {"privileged": True}}]}), "privileged"),
         (obj("v1", "ConfigMap", "marker", "kube-system"), "kube-system, which has the cluster's own accounts"),
+        (cron_job() | {"metadata": {"name": "a", "namespace": "default"}}, "default, which the project has not made"),
+        (binding("a") | {"kind": "RoleBinding"}, "rolebinding/a grants cluster-admin to ServiceAccount a"),
+        (binding("a", "edit") | {"kind": "RoleBinding"}, "rolebinding/a grants edit"),
         (obj(f"{RBAC}/v1", "ClusterRole", "view", rules=[]), "exists outside this project"),
         (obj("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", "a"), "can change others' requests"),
         (obj("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "a"), "receives others' requests"),
@@ -202,6 +205,18 @@ def test_other_namespaces_and_cluster_wide_objects_are_only_named(project):
             f"note: configmap/a is in the namespace {project.name}-b, not in the project's own, {project.name}",
         ],
     )
+
+
+def test_only_a_namespace_that_the_project_has_made_is_open_to_it(project, tmp_path):
+    made, theirs = f"{project.name}-made", f"{project.name}-theirs"
+    project.write(obj("v1", "ConfigMap", "a", made), binding("a", "view") | {"kind": "RoleBinding"})
+    assert [project.dev("--once").code for _ in range(2)] == [0, 0]
+    (tmp_path / "namespace.json").write_text(json.dumps(obj("v1", "Namespace", theirs)))
+    project.kube("apply", "-f", tmp_path / "namespace.json")
+    project.write(obj("v1", "Namespace", theirs), obj("v1", "ConfigMap", "a", theirs))
+    assert "approval of configmap/a:" in project.dev("--once").err
+    assert project.kube("get", "configmap", "a", "-n", theirs).code == 1
+    assert [project.dev("--once", *flags).code for flags in (["--yes"], [])] == [0, 2]
 
 
 def test_a_namespace_that_was_adopted_keeps_its_pod_security_level(project):

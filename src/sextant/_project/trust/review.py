@@ -3,17 +3,19 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 
 from sextant._project.errors import DevError
-from sextant._project.manifests.workloads import PROJECT_LABEL, describe
+from sextant._project.manifests.workloads import HOME_LABEL, PROJECT_LABEL, describe
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery.meta import labels
+from sextant.apimachinery.status import suppress_status
 from sextant.apiserver.podsecurity.pod import Pod
 from sextant.apiserver.podsecurity.standards import violations
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 
@@ -24,6 +26,8 @@ _HOST_NAMESPACES = ("hostNetwork", "hostPID", "hostIPC")
 _MUTATORS = ("MutatingWebhookConfiguration", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding", "APIService")
 _OBSERVERS = ("ValidatingWebhookConfiguration", "ClusterAdmissionPolicy")
 _IN_KUBE_SYSTEM = "is in the namespace kube-system, which has the cluster's own accounts and policies"
+_WIDE_ROLES = ("cluster-admin", "admin", "edit")
+"""The built-in roles that give a namespace's Secrets, and the right to run any pod there."""
 _MALFORMED = (AttributeError, KeyError, TypeError)
 
 
@@ -43,6 +47,8 @@ async def review(
     client: RestClient, discovery: Discovery, objects: Sequence[JSONObject], project: str, namespace: str
 ) -> list[Concern]:
     """Return the concerns about the objects of ``project``, whose own namespace is ``namespace``."""
+    others = {str(obj["metadata"].get("namespace") or namespace) for obj in objects} - {namespace}
+    foreign = {name for name in others if await _is_foreign_namespace(client, name, project, namespace)}
     concerns = []
     for obj in objects:
         try:
@@ -56,13 +62,39 @@ async def review(
             if is_cluster_wide:
                 concerns.append(_cluster_wide(obj, live, project))
             elif (other := obj["metadata"].get("namespace") or namespace) != namespace:
-                reason = f"is in the namespace {other}, not in the project's own, {namespace}"
-                is_system = other == "kube-system"
-                concerns.append(Concern(obj, _IN_KUBE_SYSTEM if is_system else reason, needs_approval=is_system))
+                concerns.append(_in_other_namespace(obj, other, namespace, is_foreign=other in foreign))
+            if obj["kind"] == "RoleBinding" and _binds_wide_role(obj):
+                concerns.append(Concern(obj, _describe_grant(obj), needs_approval=True))
         except _MALFORMED as error:
             raise DevError(f"{describe(obj)} is malformed: {error!r}") from error
         concerns += host_concerns(obj)
     return concerns
+
+
+async def _is_foreign_namespace(client: RestClient, name: str, project: str, home: str) -> bool:
+    """Whether a namespace exists and the project has not made it. One that the user may not read counts as such."""
+    with suppress_status(HTTPStatus.FORBIDDEN):
+        live = await find(client, NAMESPACES, name)
+        return live is not None and (labels(live).get(PROJECT_LABEL), labels(live).get(HOME_LABEL)) != (project, home)
+    return True
+
+
+def _in_other_namespace(obj: JSONObject, other: str, own: str, *, is_foreign: bool) -> Concern:
+    """Describe an object outside the project's namespace. Any kind may reach the Secrets or the traffic there."""
+    if other == "kube-system":
+        return Concern(obj, _IN_KUBE_SYSTEM, needs_approval=True)
+    if is_foreign:
+        return Concern(obj, f"is in the namespace {other}, which the project has not made", needs_approval=True)
+    return Concern(obj, f"is in the namespace {other}, not in the project's own, {own}")
+
+
+def _binds_wide_role(binding: JSONObject) -> bool:
+    return binding["roleRef"]["kind"] == "ClusterRole" and binding["roleRef"]["name"] in _WIDE_ROLES
+
+
+def _describe_grant(binding: JSONObject) -> str:
+    subjects = ", ".join(f"{subject['kind']} {subject['name']}" for subject in binding.get("subjects") or ())
+    return f"grants {binding['roleRef']['name']} to {subjects or 'nobody'}"
 
 
 def host_concerns(obj: JSONObject, expected: Sequence[str] = ()) -> list[Concern]:
@@ -137,9 +169,7 @@ def _cluster_wide(obj: JSONObject, live: JSONObject | None, project: str) -> Con
     if kind == "ClusterRole":
         return Concern(obj, f"{reason}, with {_describe_rights(obj)}", needs_approval=True)
     if kind == "ClusterRoleBinding":
-        subjects = ", ".join(f"{subject['kind']} {subject['name']}" for subject in obj.get("subjects") or ())
-        reason += f", and grants {obj['roleRef']['name']} to {subjects or 'nobody'}"
-        return Concern(obj, reason, needs_approval=True)
+        return Concern(obj, f"{reason}, and {_describe_grant(obj)}", needs_approval=True)
     if kind in _MUTATORS:
         return Concern(obj, f"{reason}, and can change others' requests", needs_approval=True)
     if kind in _OBSERVERS:
