@@ -92,6 +92,9 @@ def test_under_dev_a_node_with_root_gives_port_80(cluster):
     for _ in range(2):
         done = folder.dev("--once")
         assert (done.code, "8080" in done.out + done.err, compose.ask(80)) == (0, False, "first"), done.err
+    compose.define(renamed=server("third", ports=["80:80"]))
+    assert folder.dev("--once").code == 0
+    until(lambda: compose.ask(80) == "third", 60)
     refused = rivals_folder.dev("--once")
     assert (refused.code, "cannot be published at port 80" in refused.err) == (1, True), refused.err
     assert (rivals_folder.dev("--once", "--any-port").code, rival.ask(8080)) == (0, "second")

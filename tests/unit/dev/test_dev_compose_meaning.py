@@ -78,6 +78,23 @@ def test_a_port_that_the_file_names_is_given_or_refused(tmp_path, monkeypatch, w
     assert deploy("blog", first, any_port=True)[0]["spec"]["ports"][0]["port"] == 8080
 
 
+@pytest.mark.parametrize("written", ["8100:80", "8100:80/udp"])
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_under_dev_a_renamed_service_keeps_its_port(tmp_path, monkeypatch, written, is_exact):
+    monkeypatch.setattr(ports, "require_free", lambda *_: None)
+    monkeypatch.setattr(ports, "_is_free_for_udp", lambda _: True)
+
+    def deploy(name, live):
+        options = options_of(tmp_path / "shop", f"{name}: {{image: x, ports: ['{written}']}}", is_exact=is_exact)
+        objects = list(objects_of(options).values())
+        ports.expose(objects, {}, ports.LocalPorts(live, "shop"), None)
+        return [obj for obj in objects if obj["spec"].get("type") == "LoadBalancer"]
+
+    first = deploy("web", [])
+    with pytest.raises(DevError, match="site cannot be published") if is_exact else nullcontext():
+        assert deploy("site", first)[0]["spec"]["ports"][0]["port"] == 8100
+
+
 def low_services(folder, written):
     objects = objects_of(options_of(folder, f"a: {{image: x, ports: ['{written}']}}"))
     return low_ports.low_port_services(list(objects.values()))

@@ -166,6 +166,15 @@ class LocalPorts:
         if anew or any(self._ownership.lends(_tcp_claim(port, wanted_by)) for port in self._held_by(wanted_by)):
             self._borrowers.add(_key(wanted_by))
 
+    def inherit(self, objects: Sequence[JSONObject]) -> None:
+        """Pass a port on to a renamed Compose service, from the project's Service that is not among ``objects``."""
+        staying = {_key(obj) for obj in objects if obj["kind"] == "Service"}
+        for obj in filter(names_its_port, objects):
+            for holders, wanted in ((self._holders, local_ports(obj)), (self._udp_holders, local_udp_ports(obj))):
+                for port in holders.keys() & wanted.values():
+                    if self._is_replaced(holders[port], obj) and _key(holders[port]) not in staying:
+                        holders[port] = obj
+
     def _held_by(self, obj: JSONObject) -> list[int]:
         return [port for port, holder in self._holders.items() if _key(holder) == _key(obj)]
 
@@ -330,6 +339,8 @@ def expose(
     gets the Service ``NAME-localhost``. A namespace that may not publish ports gets no endpoint, which is an error only
     for ``main_port``.
     """
+    if not any(annotation(obj, EXACT_ANNOTATION) for obj in objects):  # ``compose`` leaves orphans running
+        ports.inherit(objects)
     _expose_udp(objects, ports)
     _choose_borrowers(objects, ports)
     balancers, endpoints = [], []
