@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -157,3 +158,22 @@ async def test_compose_keeps_the_name_and_volumes_that_an_earlier_dev_gave_a_pro
         record, _ = await Placer(pipeline.client, options, "default").place()
         assert (record.name, record.namespace) == session.place == ("mine", "default")
         assert "persistentvolumeclaim/mine-own" in record.object_names
+
+
+@pytest.mark.parametrize("labels", [{}, {workloads.PROJECT_LABEL: "blog"}])
+@pytest.mark.parametrize(
+    ("definition", "name", "is_refused"),
+    [("{}", "shop-data", True), ("{name: data}", "data", False), ("{external: true}", "data", False)],
+)
+async def test_somebody_elses_claim_is_used_only_if_the_project_shares_it(
+    pipeline, labels, definition, name, is_refused
+):
+    text = f"services: {{db: {{image: db, volumes: ['data:/a']}}}}\nvolumes: {{data: {definition}}}"
+    (pipeline.options.directory / "compose.yaml").write_text(text)
+    theirs = new_claim(name) | {"metadata": {"name": name, "labels": labels}}
+    await pipeline.client.create(PERSISTENTVOLUMECLAIMS, theirs, "default")
+    pipeline.target = replace(pipeline.target, is_local=False)  # it has no node
+    release = Release(await read_project(pipeline.options, "default", is_local=False), {}, {})
+    refusal = pytest.raises(DevError, match=f"persistentvolumeclaim/{name} in default: .*--adopt.*'external'")
+    with refusal if is_refused else nullcontext():
+        await pipeline._check(release, None)

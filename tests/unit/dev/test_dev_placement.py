@@ -202,11 +202,13 @@ async def test_an_alias_does_not_lead_to_another_projects_service(placer):
     assert "service/postgres" not in record.object_names
 
 
-async def test_a_claim_of_another_project_or_of_none_is_used_but_never_deleted(client):
+async def test_an_external_claim_of_another_project_or_of_none_is_used_but_never_deleted(client):
     await client.create(PERSISTENTVOLUMECLAIMS, volumes.claim("by-hand"), "default")
     await deploy_without_record(client, "blog", volumes.claim("shared"))
     for name in ("by-hand", "shared", "own"):
-        await deploy_without_record(client, "shop", volumes.claim(name))
+        claim = volumes.claim(name)
+        claim["metadata"]["annotations"] = {"sextant.dev/external": str(name != "own").lower()}
+        await deploy_without_record(client, "shop", claim)
     deleted, _ = await Deployer(client, "shop", "default").prune([], everywhere=True, volumes=True)
     assert deleted == ["persistentvolumeclaim/own"]
 

@@ -11,6 +11,7 @@ from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.records import Record, write_record
 from sextant._project.trust.approval import Trust
+from sextant._project.workloads import volumes
 from sextant.api.docker_annotations import NETWORK_LABEL
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
@@ -233,3 +234,41 @@ async def test_a_namespace_that_was_made_to_join_a_network_goes_with_the_project
     await join_networks(client, Owner("shop", "new"), {f"{NETWORK_LABEL}front": "shared"})
     assert await Deployer(client, "shop", "new").remove_holders(volumes=True) == {}
     assert await find(client, NAMESPACES, "new") is None
+
+
+def mounting(name, claim, replicas):
+    deployment = workloads.generate_workload(name, None)[0]
+    deployment["metadata"]["namespace"] = "default"
+    deployment["spec"]["replicas"] = replicas
+    volumes.add_mount(deployment["spec"]["template"], volumes.claimed_volume(claim), "/data", read_only=False)
+    return deployment
+
+
+@pytest.mark.parametrize("replicas", [0, 1])
+async def test_a_claim_stays_while_somebody_elses_workload_mounts_it(client, replicas):
+    objects = [volumes.claim("data"), mounting("own", "data", 1)]
+    objects[0]["metadata"]["namespace"] = "default"
+    workloads.mark_objects(objects, "shop")
+    deployer = Deployer(client, "shop", "default")
+    await deployer.apply(objects, [])
+    await client.create(DEPLOYMENTS, mounting("theirs", "data", replicas), "default")
+    _, kept = await deployer.prune([], everywhere=True, volumes=True)
+    assert [reason.cause for reason in kept.values()] == ["deployment/theirs mounts it"]
+    assert "deletionTimestamp" not in (await client.get(PERSISTENTVOLUMECLAIMS, "data", "default"))["metadata"]
+    await client.delete(DEPLOYMENTS, "theirs", "default")
+    assert await deployer.prune([], everywhere=True, volumes=True) == (["persistentvolumeclaim/data"], {})
+
+
+@pytest.mark.parametrize(("is_external", "adopts"), [(False, True), (True, False)])
+async def test_a_manifests_claim_that_exists_is_adopted_or_shared(client, is_external, adopts):
+    await client.create(PERSISTENTVOLUMECLAIMS, volumes.claim("data"), "default")
+    claim = volumes.claim("data")
+    claim["metadata"]["namespace"] = "default"
+    workloads.mark_objects([claim], "shop")
+    with pytest.raises(DevError, match="--adopt"):
+        await Deployer(client, "shop", "default").apply([claim], [])
+    claim["metadata"]["annotations"] = {"sextant.dev/external": str(is_external).lower()}
+    deployer = Deployer(client, "shop", "default", Trust(adopts=adopts))
+    await deployer.apply([claim], [])
+    await deployer.prune([], everywhere=True, volumes=True)
+    assert bool(await find(client, PERSISTENTVOLUMECLAIMS, "data", "default")) == is_external

@@ -1,13 +1,13 @@
 """Tells a project's objects from other people's, which are changed only once the user has let it adopt them.
 
 An object is the project's if it has the project's label and, outside the project's namespace, the label that names that
-namespace. A volume claim of somebody else is *borrowed*: it is used as it is, and never deleted with the project. So is
-a cluster-wide object that already says what the project's manifest says.
+namespace. Somebody else's volume claim that the project means to share is *borrowed*: it is used as it is, and never
+deleted with the project. So is a cluster-wide object that already says what the project's manifest says.
 """
 
 import copy
 import enum
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
@@ -16,6 +16,8 @@ from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import HOME_LABEL, PROJECT_LABEL, describe
 from sextant._project.trust.approval import Trust
 from sextant.api._containers import is_facade
+from sextant.api._projects import EXTERNAL_ANNOTATION
+from sextant.api.docker_annotations import TWIN_OF, annotation
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
@@ -77,6 +79,8 @@ class Ownership:
         self._trust = trust
         self._checked: set[tuple[str, str, str]] = set()
         self._adopted: set[str] = set()
+        self.shared_claims: Collection[str] = ()
+        """The names of the claims that the project's Compose file shares with others."""
 
     async def require(self, objects: Sequence[JSONObject]) -> None:
         """Ask the user about the objects that would replace other people's, before any is applied.
@@ -116,7 +120,7 @@ class Ownership:
         if self._owner.has(live):
             return Standing.OWN
         if resource.kind == PERSISTENTVOLUMECLAIMS.kind:
-            return Standing.BORROWED
+            return Standing.BORROWED if self._is_shared(obj, live) else Standing.FOREIGN
         if not resource.namespaced:
             return Standing.FOREIGN if await self._would_change(resource, obj, live) else Standing.BORROWED
         if other := meta.labels(live).get(PROJECT_LABEL):
@@ -126,6 +130,11 @@ class Ownership:
                 f"another namespace with -n, or remove that project with 'dev --delete --name {other} -n {home}'"
             )
         return Standing.FOREIGN
+
+    def _is_shared(self, claim: JSONObject, live: JSONObject) -> bool:
+        """Whether a claim is meant to be somebody else's. A twin has been made for the project, with consent."""
+        is_external = annotation(claim, EXTERNAL_ANNOTATION) == "true"
+        return is_external or meta.name(claim) in self.shared_claims or TWIN_OF in meta.labels(live)
 
     async def _would_change(self, resource: ResourceType, obj: JSONObject, live: JSONObject) -> bool:
         """Whether a cluster-wide object says more, or something else, than the cluster's."""
@@ -170,7 +179,11 @@ def _existing(objects: Sequence[JSONObject]) -> str:
 
 
 def _refusal(outcome: str, objects: Sequence[JSONObject]) -> str:
-    return (
+    refusal = (
         f"{outcome}. {_existing(objects)}: change the names, or run 'dev --adopt' to overwrite what exists "
         "and to delete it with the project"
     )
+    if any(obj["kind"] == PERSISTENTVOLUMECLAIMS.kind for obj in objects):
+        refusal += f""". To share a volume, annotate its claim with '{EXTERNAL_ANNOTATION}: "true"', or make it """
+        refusal += "'external' in the Compose file"
+    return refusal

@@ -13,6 +13,7 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from sextant._project.deploying.borrowing import borrowers, give_back
+from sextant._project.deploying.claim_users import find_user
 from sextant._project.deploying.hibernation import STOP_WITH, hibernate
 from sextant._project.deploying.ownership import FIELD_MANAGER, Owner, is_made_by_dev
 from sextant._project.deploying.shared_claims import is_lent
@@ -203,6 +204,8 @@ class Remover:
                 return Reason("it may be external", _BY_HAND)
             if await is_lent(self.client, uid):
                 return Reason("another project mounts it", _BY_HAND)
+            if user := await find_user(self.client, self.discovery, one.obj):
+                return Reason(f"{user} mounts it", "repeat the command once that is deleted")
         with suppress_status(HTTPStatus.CONFLICT):  # it is gone, and someone else's object has its name
             await delete_object(self.client, one.resource, name, meta.namespace(one.obj), uid)
         return None

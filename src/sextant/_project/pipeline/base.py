@@ -182,6 +182,7 @@ class ProjectPipeline(abc.ABC):
     async def _check(self, release: Release, last: Release | None) -> None:
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
         await self._require_demands(release.project)
+        self._deployer.ownership.shared_claims = release.project.contents.compose.shared_claims
         for warning in release.project.warnings:
             if not last or warning not in last.project.warnings:
                 self.progress(f"warning: {warning}")

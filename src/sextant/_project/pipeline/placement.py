@@ -101,7 +101,7 @@ class Placer:
         neighbours = [other for other in neighbours if not await self._release_names(other, frozenset(objects))]
         conflict = await self._conflict(project, objects, neighbours, own)
         compose = project.contents.compose
-        wants_own = compose.is_exact and not (own or compose.is_shared or project.manifest_names)
+        wants_own = compose.is_exact and not (own or compose.shared_claims or project.manifest_names)
         wants_own = wants_own and not _reference_to_own_service(project, self._namespace)
         is_deployed = False
         if (conflict or not own) and all(other.name != name for other in neighbours):
@@ -177,7 +177,7 @@ class Placer:
                 resource = mapper.for_kind(obj["apiVersion"], obj["kind"]).type
             except UnknownResourceError:  # its definition comes with it, or it will be refused
                 resource = None
-            # In a namespace that the user has chosen, projects may share a volume.
+            # In a namespace that the user has chosen, `Ownership` decides whether projects share a volume.
             if not resource or (is_pruned(resource) if self._is_fixed else resource.namespaced):
                 types[workloads.describe(obj)] = resource
         for name in project.contents.compose.external_claims:  # they are there to be shared

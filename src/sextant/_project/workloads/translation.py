@@ -82,8 +82,8 @@ class Translation:
     files: list[Path] = field(default_factory=list)
     """The Compose files that were read."""
     is_exact: bool = False
-    is_shared: bool = False
-    """Whether it has a volume that other projects may use too."""
+    shared_claims: set[str] = field(default_factory=set)
+    """The names of the claims that other projects may use too: those of ``external`` volumes, and of named ones."""
     namespace_labels: dict[str, str] = field(default_factory=dict)
     """What its namespace needs to be on its networks."""
     unmet: list[Unmet] = field(default_factory=list)
@@ -144,7 +144,8 @@ class _Translator:
             self._settle_networks(service)
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
         result.objects += self._mounter.objects
-        result.is_shared = bool(shared_keys(self._model.document, "volumes"))
+        shared = (self._model.document["volumes"][key] for key in shared_keys(self._model.document, "volumes"))
+        result.shared_claims = {volumes.object_name(definition["name"]) for definition in shared}
         if self._is_local:
             result.objects += network_policies(self._model.document, services, is_exact=result.is_exact)
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
