@@ -103,6 +103,27 @@ def test_a_compose_file_elsewhere_is_used_if_the_readme_starts_it_and_else_named
     assert ("docker/compose.yml' deploys that" in contents.alternative) != is_used
 
 
+@pytest.mark.parametrize(
+    ("names", "is_used"),
+    [
+        (["docker-compose.live.yml"], False),
+        (["docker-compose.eu.yml"], False),
+        (["compose.devices.yml"], False),
+        (["live/compose.yml"], False),
+        (["docker/compose.yml", "compose.aws.yml"], False),
+        (["compose.base.yml", "compose.dev.yml"], True),
+        (["docker-compose-local.yml"], True),
+    ],
+)
+def test_only_a_compose_file_that_is_named_for_development_is_guessed(tmp_path, names, is_used):
+    (tmp_path / "README.md").write_text(f"docker compose -f {' -f '.join(names)} up -d")
+    for name in names:
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text("services: {db: {image: db}}")
+    contents = find_contents(tmp_path, "shop", ())
+    assert (bool(contents.compose.objects), "not deployed: " in contents.alternative) == (is_used, not is_used)
+
+
 def test_the_readmes_choice_is_told_and_can_be_overruled(tmp_path):
     files = {"README.md": "docker compose -f dev.yml up", "Dockerfile": "FROM base"}
     for name, text in (files | dict.fromkeys(("dev.yml", "other.yml"), "services: {db: {image: db}}")).items():

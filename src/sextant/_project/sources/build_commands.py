@@ -18,7 +18,9 @@ _MAX_COMMAND_LENGTH = 2000
 _FILE_NAME = re.compile(r"readme(\.\w+)?|(gnu)?makefile|package\.json", re.IGNORECASE)
 _BUILD = re.compile(r"\b(?:docker|podman)[ \t]+(?:(?:image|buildx)[ \t]+)?build[ \t]+(.*)")
 _COMPOSE_UP = re.compile(r"\bdocker[ -]compose((?: +(?:-f|--file)[ =][\w./-]{1,255}){1,8}) +up\b")
-_NOT_DEVELOPMENT = re.compile(r"prod|stag|test|e2e|\bci\b")
+_DEVELOPMENT = re.compile(r"(?<![a-z])(dev|devel|develop|development|local)(?![a-z])", re.IGNORECASE)
+_NOT_DEVELOPMENT = re.compile(r"prod|stag|test|e2e|(?<![a-z])(ci|live|prd|release)(?![a-z])", re.IGNORECASE)
+_STANDARD_NAME = re.compile(r"(.*/)?(docker-)?compose(\.override)?\.ya?ml")
 _CHANGE_FOLDER = re.compile(r"[ \t$>@(]*cd[ \t]+(\S+)\s*")
 _SEPARATOR = re.compile(r"&&|[;|`]|</code>")
 _MAKE_ASSIGNMENT = re.compile(r"^(\w+)[ \t]*[:?]*=[ \t]*([\w./:-]{1,255})[ \t]*(?:#.*)?$", re.MULTILINE)
@@ -56,13 +58,21 @@ def find_build_commands(root: Path, boundary: Boundary) -> Iterator[BuildCommand
 
 
 def find_started_compose_files(root: Path, boundary: Boundary) -> list[Path]:
-    """Return the files of the first ``docker compose -f FILE up`` that is not for production or tests."""
+    """Return the files of the first ``docker compose -f FILE up`` that their names show to be for development."""
     for _, script in _project_scripts(root, boundary):
         for flags in _COMPOSE_UP.findall(script):
-            files = [root / name for name in re.split(r"[\s=]+", flags.strip())[1::2]]
-            if not _NOT_DEVELOPMENT.search(flags) and all(boundary.contains(one) and one.is_file() for one in files):
+            names = re.split(r"[\s=]+", flags.strip())[1::2]
+            files = [root / name for name in names]
+            if _are_for_development(names) and all(boundary.contains(one) and one.is_file() for one in files):
                 return files
     return []
+
+
+def _are_for_development(names: list[str]) -> bool:
+    """Whether one Compose file is named for development, or all have standard names. Any other may reach real data."""
+    if any(map(_NOT_DEVELOPMENT.search, names)):
+        return False
+    return any(map(_DEVELOPMENT.search, names)) or all(map(_STANDARD_NAME.fullmatch, names))
 
 
 def _project_scripts(root: Path, boundary: Boundary) -> Iterator[tuple[Path, str]]:
