@@ -179,9 +179,12 @@ volumes: {{log: }}
     assert seed["status"]["containerStatuses"][0]["restartCount"] == 0
     project.cluster.stop()
     project.cluster.start(*FLAGS)
-    until(lambda: project.ask(f"{url}/seeded").split() == ["seed"] * 2, 180, what="what had exited with 0 runs again")
-    until(lambda: project.ask(f"{url}/worked").split() == ["w"] * 2, 60, what="what 'down' has stopped runs again")
+    until(lambda: project.ask(f"{url}/worked").split() == ["w"] * 2, 180, what="what 'down' has stopped runs again")
     assert project.ask(f"{url}/tuned") == "17", "it was stopped by its own signal"
+    until(lambda: all(one["status"].get("readyReplicas") for one in project.get("deployments")), 60)
+    assert project.ask(f"{url}/seeded") == "seed", "what had ended by itself stays ended"
+    project.once()
+    until(lambda: project.ask(f"{url}/seeded").split() == ["seed"] * 2, 60, what="the next dev runs it again")
 
 
 def test_a_proxy_without_its_upstream_fails_and_stays(project):

@@ -56,7 +56,7 @@ def test_workloads_have_the_pods_of_the_last_release(outputs):
     assert present.keys() == released.keys()
     for pod in (*present.values(), *released.values()):
         pod["spec"].setdefault("securityContext", {}).pop("seccompProfile", None)
-        for key in ("sextant.dev/restart", "sextant.dev/stays-completed"):
+        for key in ("sextant.dev/restart", "sextant.dev/stays-completed", "sextant.dev/stays-ended"):
             pod["metadata"].setdefault("annotations", {}).pop(key, None)
     for pods in (present, released):  # another cluster refuses a secret with an owner, which used to lose its mode
         for name in (name for name in pods if name.startswith("remote")):

@@ -9,6 +9,9 @@ __all__ = ["IMAGES", "MESSAGE_BYTES", "RUNTIME", "SCHEMA", "SHUTTING_DOWN", "cod
 
 MESSAGE_BYTES = 16 << 20
 SHUTTING_DOWN = "the node is shutting down"
-"""The message with which Sextant's runtime refuses to start anything after ``BeginShutdown``."""
+"""The message with which Sextant's runtime refuses to start anything after ``BeginShutdown``.
+
+It is also the status message of a container that is stopped then.
+"""
 
 SCHEMA = Schema(Path(__file__).with_name("api.z"), texts={"runtime.v1.KeyValue.value"})

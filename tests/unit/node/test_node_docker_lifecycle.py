@@ -4,6 +4,7 @@ import asyncio
 import random
 import resource
 import socket
+from dataclasses import replace
 
 import pytest
 import uvloop
@@ -11,6 +12,7 @@ import uvloop
 from sextant.api._projects import replica_of
 from sextant.api.hostports import service_claims
 from sextant.cri._ulimits import parse_ulimits
+from sextant.cri.api import SHUTTING_DOWN
 from sextant.node.net import _datagrams
 from sextant.node.pod.actions import NO_PROBES, compute
 from sextant.node.pod.containerstatus import StatusInputs
@@ -63,6 +65,29 @@ def test_a_service_of_dev_comes_back_with_the_cluster():
     pod = pod_with({"restart": "no", "stays-completed": "true"})
     assert not sync(pod, observed(143)).start
     assert sync(pod, observed(143, is_ready=False)).start
+
+
+@pytest.mark.parametrize(
+    ("end", "comes_back"),
+    [
+        ({"exit_code": 0}, False),
+        ({"exit_code": 1}, False),
+        ({"exit_code": 137, "reason": "OOMKilled"}, False),
+        ({"exit_code": 0, "message": SHUTTING_DOWN}, True),
+        ({"exit_code": 143}, True),
+        ({"exit_code": 255, "reason": "Unknown"}, True),
+    ],
+)
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_only_a_service_that_ended_with_the_cluster_comes_back_with_it(end, comes_back, is_lost):
+    pod = pod_with({"restart": "no", "stays-completed": "true", "stays-ended": "true"})
+    runs = {"a": (replace(observed().latest("a"), **end),)}
+    assert not sync(pod, replace(observed(), containers=runs)).start
+    left = {} if is_lost else runs
+    for sandbox in (Sandbox("box", 0, is_ready=False), Sandbox("new", 1, is_ready=True)):
+        assert bool(sync(pod, RuntimePodStatus((sandbox,), left)).start) == comes_back
+    pod["metadata"]["annotations"]["sextant.dev/start-runs"] = "a=1"  # the next `dev`
+    assert sync(pod, RuntimePodStatus((sandbox,), left)).start
 
 
 def test_a_stop_has_its_own_grace_period():

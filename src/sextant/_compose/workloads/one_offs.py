@@ -29,6 +29,7 @@ _SERVERS_ANNOTATIONS = (
     docker_annotations.FILES_OF,
     docker_annotations.RESTART,
     docker_annotations.STAYS_COMPLETED,
+    docker_annotations.STAYS_ENDED,
     docker_annotations.UNHEALTHY_AFTER,
     "sync.sextant.dev/",
 )

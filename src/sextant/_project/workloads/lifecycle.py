@@ -71,11 +71,12 @@ def _deployment(service: Service, replicas: int) -> JSONObject:
 
 
 def _ask_for_policy(service: Service, policy: JSONObject) -> None:
-    """Have the node obey a restart policy. Under ``dev``, a service that has ended runs again when the node starts."""
+    """Have the node obey a restart policy. Under ``dev``, a service that was running comes back with the node."""
     if annotation := restarts.restart_annotation(policy):
         service.annotate(docker_annotations.RESTART, annotation)
         if not service.is_exact:
             service.annotate(docker_annotations.STAYS_COMPLETED)
+            service.annotate(docker_annotations.STAYS_ENDED)
     elif policy["MaximumRetryCount"]:
         service.refuse("max_attempts, which limits only the condition on-failure", "deploy.restart_policy.max_attempts")
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from sextant.cri.api import SHUTTING_DOWN
 from sextant.node.logs.reader import LogOptions, log_files, tail_text
 from sextant.node.pod.spec import every_container
 from sextant.node.runtime_status import Container, RuntimePodStatus, State
@@ -39,11 +40,11 @@ class TerminationMessages:
         return replace(observed, containers=filled)
 
     def _with_message(self, spec: Mapping[str, Any], run: Container, limit: int) -> Container:
-        if run.state is not State.EXITED or run.message:
+        if run.state is not State.EXITED or run.message not in ("", SHUTTING_DOWN):
             return run
         if run.id not in self._known:
             self._known[run.id] = self._read(spec, run, limit)
-        return replace(run, message=self._known[run.id])
+        return replace(run, message=": ".join(filter(None, (run.message, self._known[run.id]))))
 
     def _read(self, spec: Mapping[str, Any], run: Container, limit: int) -> str:
         path = message_file(self._pod_dir, run.name, run.attempt)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from sextant.api import docker_annotations
 from sextant.api._docker_restarts import is_stopped, requested_run, stays_exited
+from sextant.cri.api import SHUTTING_DOWN
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.spec import (
     app_containers,
@@ -26,6 +27,8 @@ MAX_BACKOFF_SECONDS = 300.0
 GOOD_RUN_SECONDS = 600.0
 KEPT_DEAD_RUNS = 1
 LOST_EXIT_CODE = 137
+_KILLED_CODES = (137, 143)
+"""The exit codes after SIGKILL and SIGTERM."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +136,7 @@ def has_ended(pod: JSONMapping, observed: RuntimePodStatus) -> bool:
 
 
 def stays_completed(pod: JSONMapping, observed: RuntimePodStatus, run: Container) -> bool:
-    """Whether a container has completed by itself in the present sandbox of a pod that asks to leave it so."""
+    """Whether a container has completed by itself, in a pod that asks to leave it so."""
     if not (_resumes(pod) or is_held(pod, observed, run.name)):
         return False
     if is_stopped(pod) or run.attempt < requested_run(pod, run.name):
@@ -141,7 +144,8 @@ def stays_completed(pod: JSONMapping, observed: RuntimePodStatus, run: Container
     is_current = observed.sandbox is not None and observed.sandbox.is_ready and observed.sandbox.id == run.sandbox_id
     was_stopped = run.was_outdated or run.was_unhealthy or run.is_superseded
     is_app = any(container["name"] == run.name for container in app_containers(pod))
-    return is_app and is_current and not was_stopped and run.state is State.EXITED and run.exit_code == 0
+    counts = is_current or (_resumes(pod) and is_held(pod, observed, run.name))
+    return is_app and counts and not was_stopped and run.state is State.EXITED and run.exit_code == 0
 
 
 def is_held(pod: JSONMapping, observed: RuntimePodStatus, name: str) -> bool:
@@ -153,7 +157,7 @@ def is_held(pod: JSONMapping, observed: RuntimePodStatus, name: str) -> bool:
         return True
     run, sandbox = observed.latest(name), observed.sandbox
     is_current = run is not None and sandbox is not None and sandbox.is_ready and sandbox.id == run.sandbox_id
-    if _resumes(pod) and not is_current:
+    if _resumes(pod) and not is_current and not _stays_ended(pod, name, run):
         return False
     if run is None:
         code = lost_exit_code(pod, name)
@@ -164,8 +168,28 @@ def is_held(pod: JSONMapping, observed: RuntimePodStatus, name: str) -> bool:
 
 
 def _resumes(pod: JSONMapping) -> bool:
-    """Whether the pod's completed containers stay so, but only until it gets a new sandbox."""
+    """Whether a new sandbox runs the pod's ended containers again, other than those that ``_stays_ended``."""
     return docker_annotations.annotation(pod, docker_annotations.STAYS_COMPLETED) == "true"
+
+
+def _stays_ended(pod: JSONMapping, name: str, run: Container | None) -> bool:
+    """Whether a container has ended by itself, and its pod asks that a new sandbox leaves it so.
+
+    ``run`` is its latest instance. If the runtime has lost that, as after a restore, the pod status decides.
+    """
+    if docker_annotations.annotation(pod, docker_annotations.STAYS_ENDED) != "true":
+        return False
+    if run is not None:
+        return run.state is State.EXITED and not _was_cut_short(run.exit_code, run.reason, run.message)
+    statuses = (pod.get("status") or {}).get("containerStatuses") or ()
+    ended = next(((one.get("state") or {}).get("terminated") for one in statuses if one["name"] == name), None)
+    return ended is not None and not _was_cut_short(ended["exitCode"], ended.get("reason"), ended.get("message") or "")
+
+
+def _was_cut_short(exit_code: int, reason: str | None, message: str) -> bool:
+    """Whether a container ended with its node: in a shutdown, by a signal or in a power cut."""
+    is_killed = exit_code in _KILLED_CODES and reason != "OOMKilled"
+    return is_killed or reason == "Unknown" or message.startswith(SHUTTING_DOWN)
 
 
 def has_passed_init(pod: JSONMapping, observed: RuntimePodStatus, name: str) -> bool:

@@ -163,6 +163,8 @@ class RuntimeService:
     async def StopContainer(self, request: Message) -> Message:
         container = self._state.find_container(_required(request, "containerId"))
         if container:
+            if self.is_shutting_down and container.state == RUNNING:  # its exit code may not tell that it was stopped
+                container.message = SHUTTING_DOWN
             await self._containers.stop(container, float(request.get("timeout") or 0))
         return {}
 

@@ -410,7 +410,7 @@ class ContainerService:
         reason = "OOMKilled" if document.get("oomKilled") else "Completed" if code == 0 else "Error"
         if namespace_mode(container.config, "pid") != "CONTAINER":
             self._cgroups.kill(container.cgroups_path)  # in a pid namespace of its own the others died with it
-        self._finish(container, code, int(document["finishedAt"]), reason)
+        self._finish(container, code, int(document["finishedAt"]), reason, container.message)
         await self._delete_task(container)
 
     async def _delete_task(self, container: Container) -> None:
