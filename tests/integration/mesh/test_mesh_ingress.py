@@ -776,7 +776,7 @@ async def test_the_limits_and_headers_of_ingress_nginx_are_opt_in(mesh, by, sett
     await serve(mesh, certificate("cert"), *sites, options=f"enableIngressNginxDefaults: {setting}")
     answer = await get(mesh, "/", {"x_user": "eve"}, tls=TRUST)
     assert answer.status == 200
-    assert ("strict-transport-security" in answer.headers, "x_user" not in answer.received) == (applies, applies)
+    assert ("strict-transport-security" in answer.headers, "x_user" not in answer.received) == (applies, by == "nginx")
     upload = b"POST /up HTTP/1.1\r\nhost: a.test\r\ncontent-length: 1048577\r\n\r\n" + bytes(1048577)
     assert await status_of_raw(mesh, upload) == (413 if applies else 200)
 
