@@ -9,6 +9,7 @@ from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
+from sextant._project.manifests.chart_objects import is_installed
 from sextant._project.manifests.local_files import mount_local_files
 from sextant._project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._project.sources.project import BuildKind, Source
@@ -28,7 +29,10 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
     are named in it.
     """
     require_demands(project.contents.compose, project.objects, is_local=False, outcome="nothing is printed")
-    objects, notes = copy.deepcopy(project.objects), [*project.warnings, *project.contents.compose.notes]
+    upgrade_hooks = [one.obj for one in project.chart_manifests if not is_installed(one.obj)]
+    objects = copy.deepcopy([obj for obj in project.objects if obj not in upgrade_hooks])
+    notes = [*project.warnings, *project.contents.compose.notes]
+    notes += [f"{workloads.describe(hook)} is left out, as it is a hook of upgrades" for hook in upgrade_hooks]
     own = set(map(workloads.describe, objects))
     for source in (source for source in project.sources if not workloads.users_of(source.name, project.objects)):
         port = (options.container_port if source is project.sources[0] else None) or _declared_port(source, options)

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from sextant._project.builds.options import DevOptions
+from sextant._project.builds.release import read_project
 from sextant._project.deploying import rollout
 from sextant._project.deploying.charts.random_parts import Difference
 from sextant._project.deploying.target import Target
@@ -21,6 +22,7 @@ from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS, JOBS, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
 from sextant.cluster.layout import Layout
+from sextant.dev._exporting import export_manifests
 from sextant.dev._pipeline import failures
 from sextant.dev._pipeline.pipeline import Pipeline
 from sextant.images.building.cache import BuildCache
@@ -145,7 +147,7 @@ async def test_hooks_run_in_helms_order_and_are_deleted_by_their_policy(site):
         hook(job("check"), "pre-install,post-install", 0, "hook-succeeded"),
         hook(plain("ConfigMap", "app"), "pre-install", -1, "hook-succeeded"),
         hook(volumes.claim("rows"), "pre-install", -2, "hook-succeeded"),
-        hook(job("wipe"), "pre-delete"),
+        hook(job("undo"), "pre-rollback"),
     ]
     installation = "rows, app, check, check ended, app, check, check ended, migrate, migrate ended, seed, seed ended"
     assert await site.deploy(lambda: chart) == installation
@@ -174,6 +176,35 @@ async def test_a_failed_hook_holds_back_the_rest_and_a_completed_one_is_not_repe
         await site.deploy(lambda: chart)
     site.failing = set()
     assert await site.deploy(lambda: chart) == "second, second ended, app", "a failed upgrade is no first start"
+
+
+async def test_an_upgrade_hook_runs_at_each_deployment_but_the_first(site):
+    chart = [plain("ConfigMap", "app"), hook(job("migrate"), "pre-upgrade"), hook(job("tell"), "post-upgrade")]
+    assert await site.deploy(lambda: chart) == "app"
+    for _ in range(2):
+        assert await site.deploy(lambda: chart) == "migrate, migrate ended, app, tell, tell ended"
+    project = await read_project(site.pipeline.options, "default", is_local=False)
+    assert [obj["kind"] for obj in export_manifests(project, site.pipeline.options)[0]] == ["ConfigMap"]
+
+
+async def test_a_chart_with_a_delete_hook_is_refused_and_can_still_be_deleted(site):
+    await site.deploy(lambda: [plain("ConfigMap", "old")])
+    with pytest.raises(DevError, match=r"delete hook job/backup, .*values-local\.yaml"):
+        await site.deploy(lambda: [plain("ConfigMap", "app"), hook(job("backup"), "pre-delete")])
+    assert not await find(site.client, CONFIGMAPS, "app", "default")
+    assert await site.pipeline.delete(volumes=True) == {}
+    assert not await find(site.client, CONFIGMAPS, "old", "default")
+
+
+async def test_an_object_with_the_policy_keep_outlasts_its_chart(site):
+    key = plain("Secret", "key")
+    key["metadata"]["annotations"] = {"helm.sh/resource-policy": "keep"}
+    await site.deploy(lambda: [key, plain("ConfigMap", "app")])
+    await site.deploy(lambda: [plain("ConfigMap", "app")])
+    assert await site.pipeline.clean_up(await site.pipeline.run()) == ["secret/key"]
+    for with_volumes in (False, True):
+        assert list(await site.pipeline.delete(volumes=with_volumes)) == ["secret/key"]
+    assert await find(site.client, SECRETS, "key", "default")
 
 
 def test_a_pod_that_is_a_hook_has_to_end():

@@ -2,7 +2,8 @@
 
 Custom objects go first, since their operator may be among the others and has to finalize them. Namespaces,
 CustomResourceDefinitions and PersistentVolumes go last, and only with the project, and only if they hold nothing.
-What another project uses stays, and so does what may hold data, unless the volumes are to go too.
+What another project uses stays, as does what Helm's resource policy keeps. So does what may hold data, unless the
+volumes are to go too.
 """
 
 import asyncio
@@ -71,6 +72,8 @@ HOLDS_DATA = Reason("it holds data")
 _MAY_HOLD_DATA = Reason("it may hold data")
 _OWNS_CLAIM = Reason("it owns a volume claim")
 _BY_HAND = "'sextant delete' removes it"
+_RESOURCE_POLICY = "helm.sh/resource-policy"
+_HAS_KEEP_POLICY = Reason(f"it has {_RESOURCE_POLICY}: keep", _BY_HAND)
 
 
 class Found(NamedTuple):
@@ -90,6 +93,10 @@ class Found(NamedTuple):
     @property
     def is_claim(self) -> bool:
         return self.resource.kind == PERSISTENTVOLUMECLAIMS.kind
+
+    @property
+    def has_keep_policy(self) -> bool:
+        return str(meta.annotations(self.obj).get(_RESOURCE_POLICY, "")).strip().lower() == "keep"
 
     @property
     def is_custom(self) -> bool:
@@ -191,6 +198,8 @@ class Remover:
     async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> Reason | None:
         """Ask for the deletion of an object, or return why it has to stay."""
         name, uid = one.metadata["name"], one.metadata["uid"]
+        if one.has_keep_policy:
+            return _HAS_KEEP_POLICY
         if cause := self._use_by_others(one):
             return Reason(cause, "repeat the command once that project is deleted")
         if not volumes:
@@ -282,7 +291,7 @@ class Remover:
         name = one.metadata["name"]
         if HOME_LABEL not in meta.labels(one.obj):
             return "it may be older than the project"
-        if cause := self._use_by_others(one):
+        if cause := _HAS_KEEP_POLICY.cause if one.has_keep_policy else self._use_by_others(one):
             return cause
         if one.resource.kind == NAMESPACES.kind:
             found, unlisted = await self._list_all(name, "", namespaced=True)

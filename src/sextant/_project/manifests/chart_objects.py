@@ -15,12 +15,19 @@ class ChartManifest(Manifest):
     again: JSONObject
 
 
-def is_install_hook(obj: JSONObject) -> bool:
-    return not {"pre-install", "post-install"}.isdisjoint(hook_events(obj))
+def is_deployment_hook(obj: JSONObject) -> bool:
+    """Whether the object is a hook of an installation or of an upgrade."""
+    return any(event.endswith(("-install", "-upgrade")) for event in hook_events(obj))
+
+
+def is_installed(obj: JSONObject) -> bool:
+    """Whether ``helm install`` would create the object."""
+    events = hook_events(obj)
+    return not events or any(event.endswith("-install") for event in events)
 
 
 def is_hook_task(obj: JSONObject) -> bool:
-    """Whether the object is an install hook that runs to an end, which the later objects of its chart wait for."""
-    if obj["kind"] not in ("Job", "Pod") or not is_awaited(obj) or not is_install_hook(obj):
+    """Whether the object is such a hook that runs to an end, which the later objects of its chart wait for."""
+    if obj["kind"] not in ("Job", "Pod") or not is_awaited(obj) or not is_deployment_hook(obj):
         return False
     return bool(obj["kind"] == "Job" or (obj.get("spec") or {}).get("restartPolicy") in ("Never", "OnFailure"))

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from sextant._project.errors import DevError
-from sextant._project.manifests.chart_objects import ChartManifest
+from sextant._project.manifests.chart_objects import ChartManifest, is_deployment_hook
 from sextant._project.manifests.private_copies import copy_chart, copy_kustomization
+from sextant._project.manifests.workloads import describe
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.named_paths import KUSTOMIZATIONS, check_chart, check_kustomization
 from sextant._project.sources.python_metadata import text_of
@@ -212,17 +213,27 @@ async def _render_chart(chart: Path, copy: Path, release: str, namespace: str) -
     options = [f"--namespace={namespace}", "--include-crds", "--skip-tests", *values]
     command = ["helm", "template", release, str(copy), *options]
     manifests = await _render(chart, command)
+    _refuse_delete_hooks(chart, manifests)
     again = await _render(chart, command)
     if [one.obj["kind"] for one in manifests] != [one.obj["kind"] for one in again]:  # they cannot be compared
         again = manifests
     pairs = zip(manifests, again, strict=True)
-    return [ChartManifest(one.source, one.obj, other.obj) for one, other in pairs if _is_installed(one)]
+    return [ChartManifest(one.source, one.obj, other.obj) for one, other in pairs if _is_deployed(one.obj)]
 
 
-def _is_installed(manifest: Manifest) -> bool:
-    """Whether ``helm install`` would create the object; hooks for deletion and rollback must not run."""
-    events = hook_events(manifest.obj)
-    return not events or any(event.endswith("-install") for event in events)
+def _is_deployed(obj: JSONObject) -> bool:
+    """Whether ``helm install`` or ``helm upgrade`` would apply the object."""
+    return not hook_events(obj) or is_deployment_hook(obj)
+
+
+def _refuse_delete_hooks(chart: Path, manifests: Sequence[Manifest]) -> None:
+    """Raise if a chart would run something when it is uninstalled, such as a last backup."""
+    tasks = (one.obj for one in manifests if one.obj["kind"] in ("Job", "Pod"))
+    if names := [describe(obj) for obj in tasks if {"pre-delete", "post-delete"}.intersection(hook_events(obj))]:
+        raise DevError(
+            f"the chart {chart} has the delete hook {', '.join(names)}, which 'dev --delete' would not run: turn it "
+            "off in the chart's values-local.yaml, or install the chart with helm"
+        )
 
 
 async def _render(place: Path, command: list[str]) -> list[Manifest]:

@@ -421,9 +421,11 @@ class Pipeline(ProjectPipeline):
         release = attempt.release
         objects = await self._assemble(release, ports)
         self._mark(release, objects)
-        names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
+        others, charts = attempt.hooks.arrange(objects)
+        arranged = {workloads.describe(obj) for sequence in (others, *charts) for obj in sequence}
+        names = [name for obj in objects if pod_template(obj) and (name := workloads.describe(obj)) in arranged]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
-        queue = StartQueue(*attempt.hooks.arrange(objects))
+        queue = StartQueue(others, charts)
         repeated = [] if attempt.has_applied else attempt.hooks.repeated
         self._warn_once(queue.warnings(release.project.manifest_names))
         is_retry, is_new_run = attempt.is_retry, attempt.is_new_run and not attempt.has_applied

@@ -1,4 +1,4 @@
-"""Runs the install hooks of charts in Helm's order.
+"""Runs the install and upgrade hooks of charts in Helm's order.
 
 Each chart becomes a sequence: its definitions and namespaces, its ``pre-`` hooks, its other objects, and its ``post-``
 hooks. A task, which is a hook that is a Job or a Pod, holds back all that follows it. Nothing else does, as in Helm
@@ -12,7 +12,7 @@ import copy
 from collections.abc import Collection, Sequence
 
 from sextant._project.deploying.applying import Applied, is_pruned
-from sextant._project.manifests.chart_objects import ChartManifest, is_hook_task, is_install_hook
+from sextant._project.manifests.chart_objects import ChartManifest, is_deployment_hook, is_hook_task
 from sextant._project.manifests.workloads import PROJECT_LABEL, describe, section
 from sextant.api._helm_hooks import delete_policies, hook_events, in_hook_order
 from sextant.api._workloads.templates import pod_template
@@ -33,7 +33,7 @@ class Hooks:
     def __init__(self, client: RestClient, discovery: Discovery, manifests: Sequence[ChartManifest]) -> None:
         self._client = client
         self._discovery = discovery
-        charts = {one.source for one in manifests if is_install_hook(one.obj)}
+        charts = {one.source for one in manifests if is_deployment_hook(one.obj)}
         self._manifests = [one for one in manifests if one.source in charts]
         self._chart_of = {describe(one.obj): one.source for one in self._manifests}
         self.upgraded: set[str] = set()
@@ -44,7 +44,7 @@ class Hooks:
     async def find_installed(self, namespace: str, *, has_worked: bool) -> None:
         """Note the charts that have a workload in the cluster. A failed first start has installed nothing."""
         for chart in set(self._chart_of.values()):
-            regular = [one.obj for one in self._manifests if one.source == chart and not is_install_hook(one.obj)]
+            regular = [one.obj for one in self._manifests if one.source == chart and not is_deployment_hook(one.obj)]
             for obj in [obj for obj in regular if pod_template(obj)] or regular:
                 live = await self._find(obj, namespace)
                 if live and (has_worked or PROJECT_LABEL not in meta.labels(live)):
@@ -69,9 +69,9 @@ class Hooks:
         return others, [self._sequence(own, is_upgrade=chart in self.upgraded) for chart, own in by_chart.items()]
 
     def _sequence(self, objects: list[JSONObject], *, is_upgrade: bool) -> list[JSONObject]:
-        regular = [obj for obj in objects if not is_install_hook(obj)]
+        regular = [obj for obj in objects if not is_deployment_hook(obj)]
         phases: dict[str, list[JSONObject]] = {"pre": [], "post": []}
-        for hook in in_hook_order(filter(is_install_hook, objects)):
+        for hook in in_hook_order(filter(is_deployment_hook, objects)):
             if is_hook_task(hook):  # it must still be there when its end is looked for
                 section(hook, "spec").pop("ttlSecondsAfterFinished", None)
             for number, event in enumerate(_due_events(hook, is_upgrade=is_upgrade)):
@@ -86,7 +86,7 @@ class Hooks:
 
     async def delete_by_policy(self, applied: Sequence[Applied], failures: Collection[str]) -> list[str]:
         """Obey ``hook-succeeded``, or with ``failures`` ``hook-failed``. Return a warning for each hook that stays."""
-        regular = {describe(one.obj) for one in self._manifests if not is_install_hook(one.obj)}
+        regular = {describe(one.obj) for one in self._manifests if not is_deployment_hook(one.obj)}
         names = self._chart_of.keys() - regular  # a hook may be an early copy of a regular object
         pruner = Pruner(self._client, self._discovery)
         warnings = []
