@@ -219,6 +219,26 @@ services:
     assert (done.code, "rolled back" in done.err, "proxy answers 502" in done.err) == (1, True, True), done.err
 
 
+def test_a_service_is_not_ready_until_its_healthcheck_has_passed(project):
+    compose = f"""\
+services:
+  web:
+    image: {IMAGE}
+    init: true
+    command: [sh, -c, "echo up >/index.html; (sleep 3; touch /warm) & exec httpd -f -p 8080 -h /"]
+    ports: ["5076:8080"]
+    healthcheck: {{test: [CMD, ls, /absent], interval: 1s, retries: 1}}
+"""
+    project.write({"compose.yaml": compose})
+    done = project.dev("--once")
+    assert (done.code, "is ready" in done.err) == (1, False), done.err
+    assert "deployment/web is unhealthy: its healthcheck fails with: ls: /absent" in done.err
+    assert project.ask("http://localhost:5076") == "up", "as in Docker, it keeps its traffic"
+    project.edit("compose.yaml", "/absent], interval: 1s", "/warm], interval: 60s")
+    project.once()
+    assert project.output("web", "ls /warm") == "/warm"
+
+
 def test_a_program_beside_the_services_reaches_them_at_localhost(project):
     store = "[sh, -c, 'echo stored >/index.html; exec httpd -f -p 5432 -h /']"
     start = "until wget -q -O /index.html http://localhost:5074/; do sleep 1; done; exec httpd -f -p 5075 -h /"

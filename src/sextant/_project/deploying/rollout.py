@@ -133,6 +133,11 @@ class Rollout:
             await clock.sleep(5 * _POLL_SECONDS)
             await self.wait(timeout_seconds)
 
+    async def fail(self, workload: JSONObject, problem: str) -> None:
+        """Treat a ready workload as one that has failed. ``problem`` continues a sentence after its name."""
+        name = describe(workload)
+        self._fail(name, f"{name} {problem}{await self.observe(workload['metadata']['name'])}", None)
+
     async def has_completed(self, name: str) -> bool:
         """Whether all containers of the workload ``name`` have exited with 0, and stay so."""
         workloads = [change.obj for change in self._workloads if change.name == name]

@@ -48,6 +48,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.dev._pipeline.advice import ignored_data, migration_commands, uncopied_sources
 from sextant.dev._pipeline.backing_services import wait_for_backing_services
 from sextant.dev._pipeline.failures import diagnosis_lines, explain_failed_start
+from sextant.dev._pipeline.health_checks import wait_for_health
 from sextant.dev.debugging.session import DebugSession
 from sextant.dev.filesync._late_files import pass_on_late_files
 from sextant.foundation.jsonio import JSONObject
@@ -284,12 +285,14 @@ class Pipeline(ProjectPipeline):
         if self.target.is_local and (discovered := await self._discover_ports(attempt, ports, rollout)):
             await self._take_over(release, await self.data.hand_over(lambda writer: writer.source in discovered))
             rollout = await self._roll_out(attempt, {**ports, **discovered})
+        clock, seconds = self.client.clock, self.options.timeout_seconds
         if node := self.target.local_node:
-            clock, seconds = self.client.clock, self.options.timeout_seconds
             visible = node.name if node.has_other_machines else ""
             self._warn_once(
                 await wait_for_backing_services(release, rollout, clock, self.progress, seconds=seconds, node=visible)
             )
+        checks_all = attempt.is_new_run or not attempt.has_good_version
+        await wait_for_health(self.client, release, rollout, self.progress, seconds=seconds, checks_all=checks_all)
         await self._check_endpoints(attempt, rollout)
 
     async def _check_endpoints(self, attempt: _Attempt, rollout: Rollout) -> None:
