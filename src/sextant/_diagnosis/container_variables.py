@@ -7,13 +7,13 @@ import msgspec
 from sextant.api._containers import (
     CONTAINER_LABEL,
     ENGINE_NAMESPACE,
-    HIDDEN_VALUE,
     RECORD_LABEL,
     STATE_ANNOTATION,
     is_engine_pod,
     record_in,
     state_of,
 )
+from sextant.api.docker_annotations import HIDDEN_VALUE
 from sextant.apimachinery import meta
 from sextant.client.resources import SECRETS
 from sextant.client.rest import RestClient, Selection

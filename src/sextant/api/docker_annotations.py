@@ -4,6 +4,8 @@ import signal
 
 from sextant.foundation.jsonio import JSONMapping
 
+HIDDEN_VALUE = "<hidden>"
+"""Stands for a variable's value or a command's word in the engine's pods. The container's record has the text."""
 NODE_FEATURE = "SextantDockerAnnotations"
 """The entry of ``status.declaredFeatures`` of a node that honours them."""
 LIFECYCLE_FEATURE = "SextantDockerLifecycle"

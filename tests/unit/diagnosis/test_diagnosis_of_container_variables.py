@@ -7,7 +7,8 @@ import pytest
 from sextant._diagnosis.apps import apps
 from sextant._diagnosis.container_variables import hides_values, reveal
 from sextant._docker.model.pod import describe_process, pod_template
-from sextant.api._containers import CONTAINER_LABEL, HIDDEN_VALUE, SCHEDULER, STATE_ANNOTATION, state_of
+from sextant.api._containers import CONTAINER_LABEL, SCHEDULER, STATE_ANNOTATION, state_of
+from sextant.api.docker_annotations import HIDDEN_VALUE
 from tests.unit.diagnosis.test_diagnosis_rules import app, snapshot
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from sextant._docker.model.resources import nonzero
 from sextant.api import docker_annotations
-from sextant.api._containers import HIDDEN_VALUE
+from sextant.api.docker_annotations import HIDDEN_VALUE
 from sextant.cri._ulimits import parse_ulimits
 from sextant.cri.annotations import UNSET_VARIABLES
 from sextant.cri.sysctls import dotted

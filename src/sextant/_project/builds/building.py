@@ -266,7 +266,8 @@ async def _granted_network(
     needs_approval = is_on_host or await asyncio.to_thread(downloads_from_loopback, dockerfile)
     if needs_approval and sandbox and not await sandbox.approver.permits("reach all servers of this machine"):
         remedy = "answer at a terminal, or add --yes"
-        raise DevError(f"{source.name} is not built, for lack of an approval of the host's network: {remedy}")
+        message = f"{source.name} is not built, for lack of an approval of the host's network: {remedy}"
+        raise sandbox.approver.trust.refusal(message)
     return NetworkGrants(is_on_host, options.build_args)
 
 

@@ -103,7 +103,8 @@ class BuildSandbox(Launcher):
         if self._obstacle:
             if not self._may_run_unconfined:
                 remedy = "add a Dockerfile, or " + ("drop --strict" if self.is_required else "allow that with --yes")
-                raise DevError(f"the packages' build code cannot be confined: {self._obstacle}: {remedy}")
+                message = f"the packages' build code cannot be confined: {self._obstacle}: {remedy}"
+                raise self.approver.trust.refusal(message)
             return launch_command(argv, None, env, work)
         grants = self._software | {
             Grant(form, is_writable=True) for path in writable for form in (path, path.resolve())
