@@ -239,6 +239,28 @@ services:
     assert project.output("web", "ls /warm") == "/warm"
 
 
+def test_another_project_in_the_namespace_reaches_only_the_published_ports(project, tmp_path):
+    start = "echo up >/index.html; httpd -p 5432 -h /; exec httpd -f -p 8080 -h /"
+    compose = f"""\
+services:
+  db: {{image: {IMAGE}, init: true, command: [sh, -c, "{start}"], ports: ["5077:8080"]}}
+  own: {{image: {IMAGE}, init: true, command: [sleep, inf]}}
+"""
+    project.write({"compose.yaml": compose})
+    assert project.ask(project.once()) == "up"
+    other = ComposeProject(project.cluster, tmp_path / "blog", project.namespace)
+    other.write({"compose.yaml": f"services: {{other: {{image: {IMAGE}, init: true, command: [sleep, inf]}}}}"})
+    assert other.dev("--once").code == 0
+    fetch = "timeout 3 wget -q -O- http://db:{}/ || echo closed".format
+    answers = [project.output(client, fetch(port)) for client in ("own", "other") for port in (5432, 8080)]
+    assert answers == ["up", "up", "closed", "up"]
+    words = ["compose", "-f", str(project.folder / "compose.yaml"), "run", "--rm", "-T", "own", "sh", "-c", fetch(5432)]
+    environment = {"SEXTANT_DATA_DIR": str(project.cluster.data_dir)}
+    done = project.cluster.run([sys.executable, "-m", "sextant", *words], timeout=120, env=environment)
+    assert done.out.strip() == "up", done.err
+    assert other.dev("--delete").code == 0
+
+
 def test_a_program_beside_the_services_reaches_them_at_localhost(project):
     store = "[sh, -c, 'echo stored >/index.html; exec httpd -f -p 5432 -h /']"
     start = "until wget -q -O /index.html http://localhost:5074/; do sleep 1; done; exec httpd -f -p 5075 -h /"

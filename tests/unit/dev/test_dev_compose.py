@@ -114,7 +114,7 @@ async def test_manifests_come_before_a_compose_file_unless_it_is_named(tmp_path)
     project = await read(tmp_path, {"map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"})
     assert len(project.objects) == 1
     assert "compose.yaml is not deployed, as there are manifests: '-f " in project.contents.compose.warnings[0]
-    assert len((await read(tmp_path, {}, "compose.yaml", "map.yaml")).objects) == 3
+    assert len((await read(tmp_path, {}, "compose.yaml", "map.yaml")).objects) == 4
 
 
 async def test_ignored_build_keys_are_reported_beside_manifests(tmp_path):

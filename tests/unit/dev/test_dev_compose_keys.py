@@ -196,7 +196,7 @@ def test_a_secret_outside_the_project_is_not_read(project):
     (project.root.parent / "key").write_text("private")
     (project.root / "key").symlink_to("../key")
     project.read("a: {image: x, secrets: [key]}", "secrets: {key: {file: key}}")
-    assert [obj["kind"] for obj in project.objects] == ["Deployment", "Service"]
+    assert [obj["kind"] for obj in project.objects] == ["Deployment", "Service", "NetworkPolicy"]
     assert "--allow-path" in project.unmet[0]
 
 

@@ -2,6 +2,7 @@
 
 import socket
 from contextlib import nullcontext
+from ipaddress import IPv4Network
 from unittest.mock import AsyncMock
 
 import pytest
@@ -12,6 +13,7 @@ from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.placement import Placer
 from sextant._project.records import find_project
+from sextant._project.workloads import isolation
 from sextant._project.workloads.completion import LocalNode, complete, restart_notes
 from sextant.api._projects import PublishedPort, services_of
 from sextant.api.hostports import local_ports, local_udp_ports
@@ -19,6 +21,7 @@ from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.client._project_ports import release_idle_ports
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
 from sextant.node.dns.zone import build_zone
+from sextant.node.net import policyrules
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 
@@ -165,15 +168,42 @@ def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):
         assert [name for name in ("db", "api", "web") if selector.matches({label: name})] == ["db", "api"]
 
 
-def test_dev_keeps_out_only_the_services_that_share_no_network(tmp_path):
-    services = "db: {image: x, networks: [back]}, api: {image: x, networks: [back, default]}, web: {image: x}"
-    objects = objects_of(options_of(tmp_path, services, "networks: {back: }", is_exact=False))
-    assert "networkpolicy/api-networks" not in objects
-    peer = objects["networkpolicy/db-networks"]["spec"]["ingress"][0]["from"][0]
-    assert peer["namespaceSelector"] == {}
-    selector = selector_from_label_selector(peer["podSelector"])
-    admitted = [name for name in ("db", "api", "web", "other") if selector.matches({"app.kubernetes.io/name": name})]
-    assert admitted == ["db", "api", "other"]
+def admits(policy, port, namespace="default", **labels):
+    """Whether a policy in ``default`` lets a pod through. Its labels are named by their last part."""
+    keys = {"name": "app.kubernetes.io/name", "gateway": "gateway.networking.k8s.io/gateway-name"}
+    labels = {keys.get(key, f"sextant.dev/{key.replace('_', '-')}"): value for key, value in labels.items()}
+    pod = policyrules.PolicyPod(IPv4Network("10.88.0.9"), namespace, "node", labels, {})
+    cluster = policyrules.Cluster([pod], {namespace: {"kubernetes.io/metadata.name": namespace}})
+    return any(
+        port in [entry["port"] for entry in rule.get("ports", [{"port": port}])]
+        and (
+            "from" not in rule or any(cluster.selected(one, "default") for one in rule["from"] if "ipBlock" not in one)
+        )
+        for rule in policy["spec"]["ingress"]
+    )
+
+
+def test_dev_keeps_out_other_projects_and_the_services_that_share_no_network(tmp_path):
+    services = (
+        "db: {image: x, networks: [back], ports: ['6543:5432']}, web: {image: x}, "
+        "api: {image: x, networks: [back, default], ports: ['8000:80']}, edge: {image: x, networks: [proxy, default]}"
+    )
+    objects = objects_of(options_of(tmp_path, services, "networks: {back: , proxy: {name: proxy}}", is_exact=False))
+    policies = db, api, edge = [objects[f"networkpolicy/{name}-networks"] for name in ("db", "api", "edge")]
+    assert [isolation.separates_services(policy) for policy in policies] == [True, False, True]
+    node = {
+        "spec": {"podCIDR": "10.88.1.0/24"},
+        "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]},
+    }
+    isolation.close_to_other_projects(policies, list(objects.values()), "shop", [node])
+    for label in ("name", "one_off"):
+        assert [name for name in ("api", "web") if admits(db, 1, project="shop", **{label: name})] == ["api"]
+    assert [admits(db, 5432, **caller) for caller in ({"project": "blog"}, {"name": "web"})] == [True, False]
+    for caller in ({}, {"project": "blog", "name": "web"}, {"namespace": "other", "project": "shop"}):
+        assert [admits(api, 1, **caller), admits(api, 80, **caller), admits(edge, 1, **caller)] == [False, True, True]
+    assert (admits(api, 1, "istio-system"), admits(api, 1, "infra", gateway="shared")) == (True, True)
+    blocks = [peer["ipBlock"]["cidr"] for peer in api["spec"]["ingress"][0]["from"] if "ipBlock" in peer]
+    assert blocks == ["10.0.0.2/32", "10.88.1.0/31"]
 
 
 def test_ports_move_while_they_are_taken_and_then_return(tmp_path, monkeypatch):

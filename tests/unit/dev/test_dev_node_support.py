@@ -63,3 +63,5 @@ async def test_networks_that_cannot_be_separated_are_refused(tmp_path, monkeypat
     monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: False)
     with pytest.raises(DevError, match="br_netfilter is missing"):
         await check_node_support(Mock(), [policy], Layout(tmp_path))
+    (warning,) = await check_node_support(Mock(), [policy], Layout(tmp_path), ["networkpolicy/db-networks"])
+    assert warning.startswith("other projects can reach")

@@ -1,7 +1,7 @@
 """Whether the local cluster's nodes honour the annotations that objects have. Those of older releases do not."""
 
 import stat
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
 from sextant._project.errors import DevError
@@ -25,25 +25,28 @@ _LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_U
 _OWNERS = (docker.FILE_OWNERS,)
 
 
-async def check_node_support(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
-    """Return warnings if a node would ignore annotations of ``objects``.
+async def check_node_support(
+    client: RestClient, objects: Sequence[JSONObject], layout: Layout, dispensable: Collection[str] = ()
+) -> list[str]:
+    """Return warnings if a node would ignore annotations of ``objects``, or the ``dispensable`` NetworkPolicies.
 
     Raises:
         DevError: it would ignore an essential one, or not separate their networks.
 
     """
-    _require_separation(objects)
-    return await _check_nodes(client, objects, layout)
+    return [*_check_separation(objects, dispensable), *await _check_nodes(client, objects, layout)]
 
 
-def _require_separation(objects: Sequence[JSONObject]) -> None:
-    """Raise if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
-    if not any(docker.annotation(obj, docker.BEST_EFFORT) for obj in objects) or is_loaded(BRIDGE_NETFILTER):
-        return
-    raise DevError(
-        "nothing is deployed, as every container of the cluster would reach the services, whatever its network: "
-        f"the kernel module {BRIDGE_NETFILTER} is missing, and '{to_type('doctor', '--fix')}' loads it"
-    )
+def _check_separation(objects: Sequence[JSONObject], dispensable: Collection[str]) -> list[str]:
+    """Raise or warn if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
+    policies = [describe(obj) for obj in objects if docker.annotation(obj, docker.BEST_EFFORT)]
+    if not policies or is_loaded(BRIDGE_NETFILTER):
+        return []
+    cause = f"the kernel module {BRIDGE_NETFILTER} is missing, and '{to_type('doctor', '--fix')}' loads it"
+    if all(name in dispensable for name in policies):
+        return [f"other projects can reach the services' unpublished ports: {cause}"]
+    harm = "every container of the cluster would reach the services, whatever its network"
+    raise DevError(f"nothing is deployed, as {harm}: {cause}")
 
 
 async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:

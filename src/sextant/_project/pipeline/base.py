@@ -8,6 +8,7 @@ import abc
 import asyncio
 import typing
 from collections.abc import Collection, Iterable
+from http import HTTPStatus
 from pathlib import Path
 
 from sextant._project.builds.building import Artifact, input_snapshot
@@ -51,11 +52,13 @@ from sextant._project.trust.approval import Approver
 from sextant._project.trust.review import review
 from sextant._project.trust.writable_mounts import approve_workloads, restrict_workloads
 from sextant._project.workloads.completion import follow_claims, for_review
+from sextant._project.workloads.isolation import close_to_other_projects, separates_services
 from sextant._project.workloads.requirements import require_demands
 from sextant.api._projects import EXTERNAL_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import FOLDER_USERS, annotation
-from sextant.client.resources import SERVICES
+from sextant.apimachinery.status import suppress_status
+from sextant.client.resources import NODES, SERVICES
 from sextant.client.rest import RestClient
 from sextant.cluster._taken_files import taken_folder_warnings
 from sextant.cluster.images import NodeImageStore
@@ -201,7 +204,21 @@ class ProjectPipeline(abc.ABC):
             await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
             self._warn_once(await approve_workloads(self._approver, translated))
         if self.target.is_local:  # before the build, and again with what the images add
-            await check_node_support(self.client, release.project.objects, self.target.layout)
+            await self._check_node(release, release.project.objects)
+
+    async def _check_node(self, release: Release, objects: list[JSONObject]) -> list[str]:
+        """Check the node's support. Under ``dev``, a project that separates no services runs without its policies."""
+        policies = _policies_of_dev(release, release.project.objects)
+        dispensable = [workloads.describe(policy) for policy in policies if not separates_services(policy)]
+        return await check_node_support(self.client, objects, self.target.layout, dispensable)
+
+    async def _close_to_other_projects(self, release: Release, objects: list[JSONObject]) -> None:
+        if not (policies := _policies_of_dev(release, objects)):
+            return
+        nodes: list[JSONObject] = []
+        with suppress_status(HTTPStatus.FORBIDDEN):  # a pod's own node gets through without a rule
+            nodes = (await self.client.list(NODES))["items"] or []
+        close_to_other_projects(policies, objects, self.options.name, nodes if len(nodes) > 1 else [])
 
     async def _require_demands(self, project: Project) -> None:
         """Raise unless the services can get what the Compose file demands. Whether a port is free shows only later."""
@@ -240,7 +257,8 @@ class ProjectPipeline(abc.ABC):
         self._warn_once(await asyncio.to_thread(_owner_warnings, objects))
         self._warn_once(release.notes, "note")
         if self.target.is_local:
-            self._warn_once(await check_node_support(self.client, objects, self.target.layout))
+            self._warn_once(await self._check_node(release, objects))
+            await self._close_to_other_projects(release, objects)
             built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
             await self._follow_claims(release, objects)
             await self._pulls.prepare(objects, built)
@@ -295,6 +313,14 @@ class ProjectPipeline(abc.ABC):
         for warning in (warning for warning in warnings if warning not in self._told):
             self.progress(f"{kind}: {warning}")
             self._told.add(warning)
+
+
+def _policies_of_dev(release: Release, objects: Iterable[JSONObject]) -> list[JSONObject]:
+    """Return those of ``objects`` that stand for a Compose file's networks, unless ``compose`` deploys them."""
+    if release.project.contents.compose.is_exact:
+        return []
+    policies = (obj for obj in objects if obj["kind"] == "NetworkPolicy")
+    return [obj for obj in policies if workloads.describe(obj) not in release.project.manifest_names]
 
 
 def _owner_warnings(objects: Iterable[JSONObject]) -> list[str]:

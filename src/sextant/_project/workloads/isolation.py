@@ -3,33 +3,44 @@
 A service admits the pods of its namespace, except those of the services that share no network with it. Naming the
 strangers, and not the members, also admits pods that ``dev`` has started and the programs beside the services.
 The same goes for a namespace that has joined one of its networks. There, a stranger's namesake gets in by its label.
+
+Under ``dev``, projects share a namespace. So there a service admits only its own project's pods, and beyond those the
+gateways, the nodes, and anybody at its published ports.
 """
 
-from collections.abc import Iterable, Iterator
+import copy
+from collections.abc import Iterable, Iterator, Sequence
+from ipaddress import ip_network
 
 from sextant._project.containers import protections
 from sextant._project.containers.model import Fields, translate_service
 from sextant._project.containers.protections import network_labels, shared_keys
-from sextant.api._project_names import ONE_OFF_LABEL, resource_name
-from sextant.api.docker_annotations import BEST_EFFORT
+from sextant._project.manifests.workloads import PUBLISHES_ANNOTATION
+from sextant.api._project_names import ONE_OFF_LABEL, PROJECT_LABEL, resource_name
+from sextant.api.docker_annotations import BEST_EFFORT, annotation
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 _NAME_LABEL = "app.kubernetes.io/name"
+_GATEWAYS: tuple[JSONObject, ...] = (
+    {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "istio-system"}}},
+    {
+        "namespaceSelector": {},
+        "podSelector": {"matchExpressions": [{"key": "gateway.networking.k8s.io/gateway-name", "operator": "Exists"}]},
+    },
+)
+"""The peers that serve Ingresses, and those that serve the Gateway API's routes."""
 
 
-def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact: bool = True) -> Iterator[JSONObject]:
-    """Yield the services' policies. Without ``is_exact`` they keep out only strangers, and admit all other pods."""
+def network_policies(document: JSONMapping, services: Iterable[str]) -> Iterator[JSONObject]:
+    """Yield the services' policies, as for a project that has its namespace to itself."""
     networks = {resource_name(key): set(document["services"][key].get("networks", ())) for key in services}
     networks = {name: own for name, own in networks.items() if own}  # the others have a network_mode
     shared = shared_keys(document, "networks")
     for name, own in networks.items():
         strangers = sorted(other for other, theirs in networks.items() if own.isdisjoint(theirs))
-        if not (is_exact or strangers):
-            continue
         exclusions = [{"key": key, "operator": "NotIn", "values": strangers} for key in (_NAME_LABEL, ONE_OFF_LABEL)]
         peer: JSONObject = {"podSelector": {"matchExpressions": exclusions} if strangers else {}}
-        admits_other_namespaces = not is_exact or not own.isdisjoint(shared)
-        if admits_other_namespaces:
+        if not own.isdisjoint(shared):
             peer["namespaceSelector"] = {}
         on_networks = ({"matchLabels": network_labels(document, [key])} for key in sorted(own))
         guests = [
@@ -40,6 +51,47 @@ def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact
         spec = {"podSelector": {"matchLabels": {_NAME_LABEL: name}}, "ingress": [{"from": [peer, *guests]}]}
         metadata = {"name": f"{name}-networks", "annotations": {BEST_EFFORT: "true"}}
         yield {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+
+
+def close_to_other_projects(
+    policies: Iterable[JSONObject], objects: Sequence[JSONObject], project: str, nodes: Sequence[JSONObject]
+) -> None:
+    """Narrow what ``network_policies`` has made from the namespace to the ``project``, which has the ``objects``.
+
+    A service on a named or external network stays open. The systems that run on the ``nodes`` still get through.
+    """
+    machines = [{"ipBlock": {"cidr": block}} for node in nodes for block in _addresses_of(node)]
+    for policy in policies:
+        selected, (rule,) = policy["spec"]["podSelector"]["matchLabels"], policy["spec"]["ingress"]
+        selected[PROJECT_LABEL] = project
+        (peer, *guests), ports = rule["from"], _published_ports(objects, selected[_NAME_LABEL])
+        is_open, no_strangers = "namespaceSelector" in peer, peer["podSelector"]
+        members = peer if is_open else {"podSelector": no_strangers | {"matchLabels": {PROJECT_LABEL: project}}}
+        rule["from"] = [members, *guests, *copy.deepcopy(_GATEWAYS), *machines]
+        if ports:
+            callers = {"from": [{"namespaceSelector": {}, "podSelector": no_strangers}]} if no_strangers else {}
+            policy["spec"]["ingress"].append({"ports": ports} | callers)
+
+
+def separates_services(policy: JSONObject) -> bool:
+    """Whether one of the ``network_policies`` keeps services of its own project out."""
+    return "matchExpressions" in policy["spec"]["ingress"][0]["from"][0]["podSelector"]
+
+
+def _published_ports(objects: Sequence[JSONObject], workload: str) -> list[JSONObject]:
+    balancers = (obj for obj in objects if annotation(obj, PUBLISHES_ANNOTATION) == workload)
+    ports = {(port["targetPort"], port.get("protocol", "TCP")) for obj in balancers for port in obj["spec"]["ports"]}
+    return [{"port": number, "protocol": protocol} for number, protocol in sorted(ports)]
+
+
+def _addresses_of(node: JSONObject) -> list[str]:
+    """Return the blocks from which a node's own processes call: its addresses, and the first two of its pods' range."""
+    listed = (node.get("status") or {}).get("addresses") or ()
+    blocks = [str(ip_network(one["address"])) for one in listed if one["type"] == "InternalIP"]
+    if pod_range := (node.get("spec") or {}).get("podCIDR"):
+        network = ip_network(pod_range)
+        blocks.append(f"{network.network_address}/{network.max_prefixlen - 1}")
+    return blocks
 
 
 def _is_internal(document: JSONMapping, key: str) -> bool:

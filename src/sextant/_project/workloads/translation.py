@@ -147,7 +147,7 @@ class _Translator:
         shared = (self._model.document["volumes"][key] for key in shared_keys(self._model.document, "volumes"))
         result.shared_claims = {volumes.object_name(definition["name"]) for definition in shared}
         if self._is_local:
-            result.objects += network_policies(self._model.document, services, is_exact=result.is_exact)
+            result.objects += network_policies(self._model.document, services)
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
 
