@@ -227,7 +227,7 @@ def _failure(error: Exception) -> click.ClickException:
     from sextant.foundation._consent import exit_code_of
 
     failure = click.ClickException(str(error))
-    failure.exit_code = exit_code_of(error)
+    failure.exit_code = exit_code_of(error)  # type: ignore[misc]  # click reads it from the instance
     return failure
 
 

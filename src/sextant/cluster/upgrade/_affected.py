@@ -82,7 +82,7 @@ async def _ask_cluster(layout: Layout, origin: str) -> list[str]:
 
 def _checks(layout: Layout, *, is_from_0_1: bool) -> dict[str, Check]:
     settings = load_settings(layout) or ClusterSettings()
-    checks = {
+    checks: dict[str, Check] = {
         **(_FROM_0_1 if is_from_0_1 else _FROM_LATER),
         "exemptions from the port policy": partial(lost_ports, layout=layout, is_from_0_1=is_from_0_1),
         "exemptions from the egress policy": partial(lost_destinations, is_from_0_1=is_from_0_1),
