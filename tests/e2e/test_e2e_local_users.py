@@ -194,7 +194,7 @@ def test_a_system_that_lends_its_port_still_serves_only_the_owner(machine):
 
 def test_the_owner_names_further_users_and_removes_them(machine):
     url = "http://127.0.0.1:9090/-/ready"
-    machine.cluster.start("--allow-user", str(STRANGER))
+    assert str(STRANGER) in machine.cluster.sextant("up", "--detach", "--allow-user", str(STRANGER)).err
     assert machine.call(STRANGER, url)[0] == 200
     machine.cluster.start("--allow-user", "")
     assert machine.call(STRANGER, url)[0] == 403

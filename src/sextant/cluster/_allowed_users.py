@@ -9,7 +9,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
 from sextant.foundation import _presence
 from sextant.foundation._platform.processes import user_id_of
-from sextant.foundation._reporting import CommandError
+from sextant.foundation._reporting import CommandError, report_progress
 from sextant.wire._local_users import ALLOWED_USERS_VARIABLE, EVERY_USER, is_owner, sudo_caller
 from sextant.wire._socket_owners import peer_user
 
@@ -27,6 +27,9 @@ def allow_users(layout: Layout, names: Iterable[str] = ()) -> None:
                 file.unlink()
     for entry in entries:
         (layout.allowed_users / entry).touch(mode=0o600)
+    if names:
+        others = ", ".join(sorted(file.name for file in layout.allowed_users.iterdir())) or "nobody"
+        report_progress(f"besides the owner and root, the cluster's ports serve: {others}")
 
 
 def _entry_of(name: str) -> str:
