@@ -105,7 +105,7 @@ def test_cpu_shares_stay_in_the_kernels_range(project):
             "networks: {default: {driver: overlay, driver_opts: {com.docker.network.bridge.name: a}}}",
             "driver overlay",
         ),
-        ("tmpfs: ['/a:rbind,size=1m']", "", "tmpfs rbind"),
+        ("tmpfs: ['/a:rbind,size=1m']", "", "the option rbind of the tmpfs /a: .*restate that mount"),
         ("secrets: [s]", "secrets: {s: {external: true}}", "the secret s"),
         ("configs: [c]", "configs: {c: {file: ../outside}}", "the config c: .*--allow-path"),
         ("ports: ['192.0.2.1:80:80']", "", "ports 80:80/tcp: .*SEXTANT_COMPOSE_HOST_IPS=1"),

@@ -14,6 +14,7 @@ from sextant._project.records import Record
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sync import supervisor
 from sextant._project.workloads.requirements import require_demands, require_mounts_of_existing
+from sextant._project.workloads.translation import translate_model
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
 project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox
@@ -157,3 +158,40 @@ def test_a_restart_waits_for_the_process_and_no_longer(sandbox, monkeypatch):
     sandbox.edit("echo again; exec sleep 600")
     assert process.stdout.readline() == "saved\n"
     assert process.stdout.readline() == "again\n"
+
+
+@pytest.mark.parametrize("source", ["plain", "./data"])
+@pytest.mark.parametrize("label", ["z", "Z"])
+def test_an_selinux_label_changes_no_mount(project, source, label):
+    check(project, f"volumes: ['{source}:/data']")
+    plain = project.objects
+    check(project, f"volumes: ['{source}:/data:{label}']")
+    assert (project.objects, project.warnings) == (plain, [])
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "volumes: ['plain:/data', './logs:/logs:rshared']",
+        "volumes: ['plain:/data', {type: bind, source: ., target: /logs, bind: {recursive: disabled}}]",
+        "tmpfs: ['/logs:nr_inodes=5']",
+    ],
+)
+def test_the_refusal_of_an_option_names_the_mount_and_keeps_the_others(project, keys):
+    with pytest.raises(DevError, match=r"service a: .* /logs: a workload lacks .*\n.*restate that mount") as refusal:
+        check(project, keys)
+    assert "!reset" not in str(refusal.value)
+
+
+def test_only_the_settings_beside_a_mount_are_to_be_reset(project):
+    with pytest.raises(DevError, match=r"restate that mount.*Take any other setting out there with !reset"):
+        check(project, "volumes: ['./logs:/logs:rshared'], dns: 192.0.2.1")
+
+
+def test_a_restated_mount_replaces_only_itself(project):
+    project.read("a: {image: x, volumes: ['plain:/data', './logs:/logs:rshared'], tmpfs: ['/t:nr_inodes=5']}", VOLUMES)
+    files, boundary = [project.root / "compose.yaml", project.root / "more.yaml"], Boundary.of(project.root)
+    files[1].write_text("services: {a: {volumes: ['./logs:/logs'], tmpfs: !override [/t]}}")
+    translation = translate_model(load_model(files, {}, boundary), boundary)
+    project.objects = translation.objects
+    assert (translation.unmet, list(project.mounts())) == ([], ["/data", "/logs", "/t"])

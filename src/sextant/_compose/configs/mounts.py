@@ -47,7 +47,7 @@ def plan_mounts(draft: Draft) -> None:
         else:
             draft.lack("volumes", f"the mount at {target}, which has the type {kind}")
     for target, options in draft.take("HostConfig.Tmpfs", {}).items():
-        draft.host_config.setdefault("Tmpfs", {})[target] = _tmpfs_options(draft, options)
+        draft.host_config.setdefault("Tmpfs", {})[target] = _tmpfs_options(draft, options, f"the tmpfs {target}")
 
 
 def is_mounted(draft: Draft, target: str) -> bool:
@@ -69,13 +69,13 @@ def _add(draft: Draft, mount: JSONObject, source: str = "", **options: JSONObjec
         )
 
 
-def _tmpfs_options(draft: Draft, text: str) -> str:
+def _tmpfs_options(draft: Draft, text: str, owner: str) -> str:
     kept = []
     for option in filter(None, text.split(",")):
         if re.fullmatch(_TMPFS_OPTION, option):
             kept.append(option)
         else:
-            draft.refuse("tmpfs", option, "a tmpfs has no such option")
+            draft.lack("tmpfs", f"the option {option} of {owner}: a tmpfs has no such option")
     return ",".join(kept)
 
 
@@ -131,7 +131,8 @@ def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
     if entry.get("driver", "local") != "local" or (options and options.get("type") != "tmpfs"):
         draft.lack("volumes", rules.STORED_ELSEWHERE.format(key=key))
     if options.get("type") == "tmpfs":
-        body["DriverOpts"] = nonzero(type="tmpfs", device="tmpfs", o=_tmpfs_options(draft, options.get("o", "")))
+        flags = _tmpfs_options(draft, options.get("o", ""), f"the volume {key}")
+        body["DriverOpts"] = nonzero(type="tmpfs", device="tmpfs", o=flags)
     else:
         extension |= {
             "Claim": object_name(name),

@@ -5,7 +5,7 @@ A key is a demand unless its row in ``compose_file.schema`` calls it a hint, or 
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from sextant._project.compose_file.shapes import Keys
@@ -40,6 +40,11 @@ _HOLD_ANYWAY = {
 """By key, the values that ask for no more than a container or network has without it. Of a list, one is enough."""
 _HINT_VALUES = {"logging.driver": "none"}
 """By key, the value with which a demand is only a hint."""
+_MOUNT_KEYS = {
+    "volumes": "There, an entry of volumes replaces the one at the same path.",
+    "tmpfs": "Restate the whole of tmpfs, with !override.",
+}
+"""The keys that list mounts, each with how an override file changes one."""
 FILE_DEMANDS = ("driver", "template_driver")
 """The keys of a secret or config that only Swarm can honour."""
 FILE_HINTS = ("driver_opts", "labels")
@@ -74,6 +79,17 @@ def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "", outcome: str = "nothi
 
     ``remedy`` is another way out than to change the file.
     """
-    if lines := [f"  {one}" for one in dict.fromkeys(unmet)]:
-        last = f"Change that, or take it out with !reset in an override file. {remedy}".rstrip()
+    if distinct := list(dict.fromkeys(unmet)):
+        lines = [f"  {one}" for one in distinct]
+        last = f"{_how_to_override(distinct)} {remedy}".rstrip()
         raise DevError("\n".join([f"{outcome}, as the Compose file demands what cannot be given:", *lines, last]))
+
+
+def _how_to_override(unmet: Sequence[Unmet]) -> str:
+    """Say how to change the file. ``!reset`` would take all of a service's mounts, and with them its data volume."""
+    keys = {one.key.partition(".")[0] for one in unmet}
+    if keys.isdisjoint(_MOUNT_KEYS):
+        return "Change that, or take it out with !reset in an override file."
+    ways = " ".join(way for key, way in _MOUNT_KEYS.items() if key in keys)
+    advice = f"Change that, or restate that mount in an override file. {ways}"
+    return advice if keys.issubset(_MOUNT_KEYS) else f"{advice} Take any other setting out there with !reset."

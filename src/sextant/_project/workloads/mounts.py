@@ -46,6 +46,7 @@ class _Mount(Part):
         self.kind: str = self.take_field("Type")
         self.target: str = self.take_field("Target")
         self.is_read_only: bool = self.take_field("ReadOnly", default=False) or is_read_only
+        self.take_field("Relabel")  # the specification has it ignored where SELinux is not in use
 
 
 class Mounter:
@@ -98,7 +99,7 @@ class Mounter:
             problem = f"the mount at {target}, which has the type {mount.kind}"
             self._refuse(service, target, problem, read_only=read_only or mount.kind == "image")
             return
-        service.settle_unread(mount.unread, "volumes.", mount.model.table)
+        service.settle_unread(mount.unread, "volumes.", mount.model.table, f"the mount at {target}")
 
     def _mount_others(self, service: Service) -> None:
         """Mount what other fields than ``Mounts`` ask for."""
@@ -111,7 +112,7 @@ class Mounter:
                 self._file(service, kind, Part(file))
 
     def _refuse(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
-        service.refuse(problem, "volumes")
+        service.refuse(problem, "volumes" if target else "volumes_from")
         if self._is_local and not read_only:
             self.missing.append(MissingMount(service.key, target, problem))
 
@@ -145,7 +146,7 @@ class Mounter:
             if rules.is_stored_elsewhere(definition):
                 self._refuse(service, target, rules.STORED_ELSEWHERE.format(key=key), read_only=not is_writable)
             elif definition.get("driver_opts"):
-                service.refuse(f"the driver_opts of the volume {key}: a workload lacks them", "volumes")
+                service.refuse(f"the driver_opts of the volume {key} at {target}: a workload lacks them", "volumes")
             full_name = definition.pop("name")
             volume = volumes.claimed_volume(volumes.object_name(full_name))
             if definition.get("external"):
@@ -304,7 +305,6 @@ def _file_volume(target: str) -> str:
 
 def _take_bind_options(mount: _Mount) -> bool:
     """Return whether the source of a bind mount may be created."""
-    mount.take_field("Relabel")  # the specification has it ignored where SELinux is not in use
     return bool(mount.take_field("BindOptions.CreateMountpoint", default=True))
 
 

@@ -98,12 +98,13 @@ class Service:
             keys = [*self.model.keys_of(f"Config.{name}"), *self.model.keys_of(f"HostConfig.{name}")]
             self.refuse(text, next(iter(keys), ""))
 
-    def settle_unread(self, entry: JSONObject, prefix: str = "", table: Keys | None = None) -> None:
+    def settle_unread(self, entry: JSONObject, prefix: str = "", table: Keys | None = None, owner: str = "") -> None:
         """Refuse the keys that are left in ``entry``, the part of the service at ``prefix``, and warn of the hints.
 
-        ``table`` has the keys of a part that is a record of its own, such as a mount.
+        ``table`` has the keys of a part that is a record of its own, such as a mount. ``owner`` names that record.
         """
         hints = []
+        of_owner = f" of {owner}" if owner else ""
         for key in unread_keys(entry):
             known_as = key if table else f"{prefix}{key}"
             if holds_anyway(known_as, lookup(entry, key)):
@@ -113,9 +114,9 @@ class Service:
             else:
                 row = (table or SERVICE_KEYS).get(known_as)
                 reason = (row and row.refused) or "a workload lacks it"
-                self.refuse(f"{prefix}{key}: {reason}", f"{prefix}{key}")
+                self.refuse(f"{prefix}{key}{of_owner}: {reason}", f"{prefix}{key}")
         if hints:
-            self.warn(f"ignoring {', '.join(hints)}", *hints)
+            self.warn(f"ignoring {', '.join(hints)}{of_owner}", *hints)
 
 
 class Part:
