@@ -106,6 +106,8 @@ def test_cpu_shares_stay_in_the_kernels_range(project):
             "driver overlay",
         ),
         ("tmpfs: ['/a:rbind,size=1m']", "", "the option rbind of the tmpfs /a: .*restate that mount"),
+        ("volumes: ['/proc:/host/proc:ro']", "", "the bind mount at /host/proc: .*--allow-path /proc"),
+        ("volumes: ['/sys:/host/sys:ro']", "", "the bind mount at /host/sys: .*--allow-path /sys"),
         ("secrets: [s]", "secrets: {s: {external: true}}", "the secret s"),
         ("configs: [c]", "configs: {c: {file: ../outside}}", "the config c: .*--allow-path"),
         ("ports: ['192.0.2.1:80:80']", "", "ports 80:80/tcp: .*SEXTANT_COMPOSE_HOST_IPS=1"),

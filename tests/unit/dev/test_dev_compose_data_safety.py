@@ -42,6 +42,9 @@ def check(project, keys, **options):
         ("volumes: ['bound:/data:rw']", "--allow-path /srv/outside\n"),
         ("volumes: ['/sys/../srv/outside:/data:rw']", "--allow-path /srv/outside\n"),
         ("volumes: ['../outside:/etc/timezone:rw']", "--allow-path .*/outside\n"),
+        ("volumes: ['/proc:/host/proc:rw']", "--allow-path /proc\n"),
+        ("volumes: ['/sys:/host/sys:rw']", "--allow-path /sys\n"),
+        ("volumes: ['/sys/fs/cgroup:/sys/fs/cgroup:rw']", "--allow-path /sys/fs/cgroup\n"),
         ("volumes: ['share:/data:rw']", "driver_opts"),
         ("volumes: ['plugin:/data:rw']", "driver"),
         ("volumes: ['memory:/data:rw']", "driver_opts"),
@@ -79,7 +82,7 @@ def test_mounts_that_hold_no_data_only_warn(project):
     assert "Docker's socket" in project.warnings[0]
 
 
-@pytest.mark.parametrize("source", ["/etc/localtime", "/etc/timezone", "/sys/fs/cgroup", "/dev/null", "../agent"])
+@pytest.mark.parametrize("source", ["/etc/localtime", "/etc/timezone", "/dev/null", "../agent"])
 def test_a_part_of_the_system_is_left_out_with_a_warning(project, source):
     os.mknod(project.root.parent / "agent", stat.S_IFSOCK)
     check(project, f"volumes: ['{source}:/mounted']")

@@ -26,10 +26,13 @@ _ENGINE_SOCKETS = {"docker.sock", "docker.sock.raw", "podman.sock"}
 _SYSTEM_PATHS = (
     *("/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/machine-id", "/etc/ssl/certs"),
     *("/etc/hosts", "/etc/resolv.conf", "/etc/passwd", "/etc/group"),
-    *("/proc", "/sys", "/lib/modules", "/run/dbus", "/var/run/dbus", "/run/udev"),
+    *("/lib/modules", "/run/dbus", "/var/run/dbus", "/run/udev"),
     *("/dev/shm", "/dev/dri", "/dev/snd", "/dev/bus/usb", "/tmp/.X11-unix"),  # noqa: S108 - only compared
 )
-"""Parts of the operating system that projects often mount without ``:ro``, although they keep no data there."""
+"""Parts of the operating system that projects often mount without ``:ro``, although they keep no data there.
+
+``/proc`` and ``/sys`` are not among them: a service that mounts those reports on the machine, or changes it.
+"""
 
 
 def is_replaced_socket(source: Path, boundary: Boundary) -> bool:
