@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import resource
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from sextant._docker.model.config import parse_create
 from sextant._docker.model.decoding import convert
 from sextant._docker.model.extension import ContainerExtension, shown
 from sextant._docker.networks.network import NetworkRequest, new_network
+from sextant._project.containers.demands import refuse_unmet
 from sextant._project.errors import DevError
 from sextant._project.trust.approval import Trust
 from sextant._project.workloads.completion import complete
@@ -334,3 +336,43 @@ def test_a_workload_with_a_read_only_folder_of_secrets_needs_no_token(project):
     complete(translation, translation.objects, {}, {"x": {}}, None)
     templates = [obj["spec"]["template"] for obj in translation.objects if obj["kind"] == "Deployment"]
     assert [one["spec"].get("automountServiceAccountToken") for one in templates] == [False, None]
+
+
+@pytest.mark.parametrize(
+    ("is_exact", "remedy"), [(False, "'sextant dev --docker' can"), (True, "'sextant compose up' can, after a 'down'")]
+)
+def test_the_refusal_of_a_workloads_isolation_names_the_command_in_use(project, is_exact, remedy):
+    model = project.define("", "networks: {default: {internal: true}}").model
+    translation = translate_model(model, is_exact=is_exact)
+    with pytest.raises(DevError, match=f"all internal: .*{remedy}$"):
+        require_demands(translation, translation.objects, is_local=True)
+
+
+@pytest.mark.parametrize("is_workload", [False, True])
+@pytest.mark.parametrize(
+    ("sources", "flags"),
+    [
+        ("~/.cfg/web ~/.cfg/web/ca ~/.cfg/storage/db /srv/other", "~/.cfg /srv/other"),
+        ("/srv/app/data/a /srv/app/data/b /srv/app/data/c", "/srv/app/data"),
+        *((text, text) for text in ("/srv/app/a /srv/app/b", "~/a ~/b ~/c", "/a /b /c", "/etc/a /etc/b /etc/c")),
+        *((text, text) for text in ("/var/lib/a /var/lib/b /var/lib/c", "/home/x/a /home/x/b /home/x/c")),
+    ],
+)
+def test_many_refused_mounts_name_their_parent_unless_that_is_too_wide(
+    project, monkeypatch, sources, flags, is_workload
+):
+    monkeypatch.setenv("HOME", "/home/x/me")
+    text = f"volumes: {[f'{source}:/m{index}' for index, source in enumerate(sources.split())]}"
+
+    def start(allowed=()):
+        if not is_workload:
+            plan_project(project.define(text, allowed=allowed), Place("shop", "ns", project.data, False, False), ["a"])
+            return
+        definition = project.define(text, allowed=allowed)
+        refuse_unmet(translate_model(definition.model, definition.boundary).unmet)
+
+    with pytest.raises(DevError) as refusal:
+        start()
+    named = re.findall(r"--allow-path (\S+)", str(refusal.value))
+    assert named == flags.replace("~", "/home/x/me").split()
+    start(named)

@@ -70,9 +70,9 @@ class Draft:
     def refuse(self, key: str, value: object, reason: str) -> None:
         self.lack(key, f"{setting(key, value)}: {reason}")
 
-    def lack(self, key: str, problem: str) -> None:
+    def lack(self, key: str, problem: str, outside: Path | None = None) -> None:
         """Like ``refuse``, with the whole text."""
-        self.unmet.append(Unmet(self.plan.key, key, problem))
+        self.unmet.append(Unmet(self.plan.key, key, problem, outside))
 
     def fail(self, problem: str) -> NoReturn:
         raise DevError(f"service {self.plan.key}: {problem}")

@@ -162,7 +162,7 @@ def plan_bind(draft: Draft, mount: JSONObject) -> None:
     except OutsideProjectError as error:
         subject, is_required = rules.describe_outside(source, target)
         if is_required:
-            draft.lack("volumes", f"{subject}: {error}")
+            draft.lack("volumes", f"{subject}: {error}", source.resolve())
         else:
             draft.warn("volumes", f"{mount['Source']}:{target}", f"ignoring {subject}: {error}")
         return

@@ -1,11 +1,13 @@
-"""What a Compose file demands is given, or nothing starts. Only a hint may be left out, with a warning. No I/O.
+"""What a Compose file demands is given, or nothing starts. Only a hint may be left out, with a warning.
 
 A key is a demand unless its row in ``compose_file.schema`` calls it a hint, or its value asks for what holds anyway.
 """
 
 import os
 import re
-from collections.abc import Iterable, Sequence
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from sextant._project.compose_file.shapes import Keys
@@ -45,6 +47,8 @@ _MOUNT_KEYS = {
     "tmpfs": "Restate the whole of tmpfs, with !override.",
 }
 """The keys that list mounts, each with how an override file changes one."""
+_MANY_PATHS = 3
+_PARENTS_OF_SYSTEM_FOLDERS = ("/", "/home", "/run", "/usr", "/var")
 FILE_DEMANDS = ("driver", "template_driver")
 """The keys of a secret or config that only Swarm can honour."""
 FILE_HINTS = ("driver_opts", "labels")
@@ -57,6 +61,8 @@ class Unmet(NamedTuple):
     service: str
     key: str
     problem: str
+    outside: Path | None = None
+    """The resolved source of a bind mount, if all that it lacks is ``--allow-path``."""
 
     def __str__(self) -> str:
         return f"service {self.service}: {self.problem}"
@@ -80,9 +86,37 @@ def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "", outcome: str = "nothi
     ``remedy`` is another way out than to change the file.
     """
     if distinct := list(dict.fromkeys(unmet)):
-        lines = [f"  {one}" for one in distinct]
+        lines = [f"  {line}" for line in _describe(distinct)]
         last = f"{_how_to_override(distinct)} {remedy}".rstrip()
         raise DevError("\n".join([f"{outcome}, as the Compose file demands what cannot be given:", *lines, last]))
+
+
+def _describe(unmet: Sequence[Unmet]) -> Iterator[str]:
+    """Yield a line for each, but one for many bind mounts below a folder that the user could allow instead."""
+    groups: dict[Path | Unmet, list[Unmet]] = {}
+    for one in unmet:
+        groups.setdefault((one.outside and _widest_to_allow(one.outside)) or one, []).append(one)
+    for group in groups.values():
+        paths = {one.outside for one in group if one.outside}
+        if len(paths) < _MANY_PATHS:
+            yield from map(str, group)
+            continue
+        services = list(dict.fromkeys(one.service for one in group))
+        subject = f"service{'s' if services[1:] else ''} {', '.join(services)}"
+        parent = os.path.commonpath(paths)
+        yield (
+            f"{subject}: {len(group)} bind mounts lead out of the project, to paths in one folder: "
+            f"if you trust the project with all of it, add --allow-path {shlex.quote(parent)}"
+        )
+
+
+def _widest_to_allow(path: Path) -> Path | None:
+    """Return the outermost folder of a path that is neither one of the system's nor has the home folder in it."""
+    home = Path(os.path.realpath(Path.home()))
+    for folder in (*reversed(path.parents), path):
+        if str(folder.parent) not in _PARENTS_OF_SYSTEM_FOLDERS and not home.is_relative_to(folder):
+            return folder
+    return None
 
 
 def _how_to_override(unmet: Sequence[Unmet]) -> str:

@@ -111,8 +111,10 @@ class Mounter:
             for file in service.take_field(field, ()):
                 self._file(service, kind, Part(file))
 
-    def _refuse(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
-        service.refuse(problem, "volumes" if target else "volumes_from")
+    def _refuse(
+        self, service: Service, target: str, problem: str, *, read_only: bool, outside: Path | None = None
+    ) -> None:
+        service.refuse(problem, "volumes" if target else "volumes_from", outside)
         if self._is_local and not read_only:
             self.missing.append(MissingMount(service.key, target, problem))
 
@@ -191,7 +193,7 @@ class Mounter:
         except OutsideProjectError as error:
             subject, is_required = rules.describe_outside(source, target)
             if is_required:
-                self._refuse(service, target, f"{subject}: {error}", read_only=read_only)
+                self._refuse(service, target, f"{subject}: {error}", read_only=read_only, outside=source.resolve())
             else:
                 service.warn(f"ignoring {subject}: {error}", "volumes")
             return

@@ -8,6 +8,7 @@ left unread at the end is refused unless it is a hint, so a field that no worklo
 import copy
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from sextant._docker.model.pod import Omission
@@ -86,9 +87,9 @@ class Service:
         """Add a warning about the service's ``keys``."""
         self.warnings.append(ComposeWarning(f"service {self.key}: {text}", self.key, keys))
 
-    def refuse(self, problem: str, key: str) -> None:
+    def refuse(self, problem: str, key: str, outside: Path | None = None) -> None:
         """Note that it cannot get what its ``key`` demands."""
-        self.unmet.append(Unmet(self.key, key, problem))
+        self.unmet.append(Unmet(self.key, key, problem, outside))
 
     def refuse_omissions(self, omissions: Iterable[Omission]) -> None:
         """Note the settings that its pod cannot express, by their keys in the file."""

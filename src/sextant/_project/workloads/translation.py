@@ -283,7 +283,7 @@ class _Translator:
             {services[key].name: read_only for key, read_only in volumes_from.items() if key in services},
             may_pull=service.container["imagePullPolicy"] != "Never",
             has_restart_policy=has_restart_policy,
-            refusal=refusal_of_workload(self._model.document, service.key, service.model),
+            refusal=refusal_of_workload(self._model.document, service.key, service.model, is_exact=service.is_exact),
         )
         own, *synonyms = network.cluster_services(service, ports, aliases, is_local=self._is_local)
         if self._is_local:
