@@ -376,3 +376,30 @@ def test_many_refused_mounts_name_their_parent_unless_that_is_too_wide(
     named = re.findall(r"--allow-path (\S+)", str(refusal.value))
     assert named == flags.replace("~", "/home/x/me").split()
     start(named)
+
+
+@pytest.mark.parametrize("is_switched_on", [False, True])
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        ("ports: ['0.0.0.0:8090:80', '[::]:53:53/udp', '81:81']", "0.0.0.0:8090:80 of a, [::]:53:53/udp of a"),
+        ("ports: ['0.0.0.0:8000-8004:80-84']", "0.0.0.0:8002:82 of a and 2 more"),
+        ("ports: ['8090:80', '127.0.0.1:81:81', 82]", ""),
+        ("ports: ['0.0.0.0:8090:80'], network_mode: host", ""),
+    ],
+)
+def test_a_port_that_is_written_for_all_addresses_is_said_to_stay_on_loopback(
+    project, monkeypatch, text, named, is_switched_on
+):
+    monkeypatch.setenv("SEXTANT_COMPOSE_HOST_IPS", str(int(is_switched_on)))
+    project.create(text, trust=YES)
+    model = project.define(text).model
+    for warnings, is_narrowed in (
+        (project.plan.warnings, not is_switched_on),
+        (translate_model(model).warnings, True),
+        (translate_model(model, is_local=False).warnings, False),
+    ):
+        lines = [line for line in warnings if "SEXTANT_COMPOSE_HOST_IPS=1" in line]
+        assert len(lines) == (1 if named and is_narrowed else 0)
+        assert all(named in line and "only on 127.0.0.1" in line for line in lines)
+    assert not any("HOST_IPS" in one.reason for one in project.plan.services["a"].dropped)

@@ -18,6 +18,7 @@ from sextant._compose.configs.process import plan_process
 from sextant._compose.configs.security import plan_security
 from sextant._compose.definition import Definition
 from sextant._project.containers.demands import refuse_unmet
+from sextant._project.containers.port_addresses import narrowed_ports_warnings
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
 from sextant.api._claim_names import object_name
@@ -54,6 +55,8 @@ def plan_project(definition: Definition, place: Place, services: Iterable[str]) 
     own = [
         ComposeWarning(f"service {key}: {one.reason}", key, [one.key]) for key in plans for one in plans[key].dropped
     ]
+    if not ports.uses_host_ips():
+        own += narrowed_ports_warnings({key: draft.model for key, draft in drafts.items()}, "'up'")
     named = [warning.with_text(f"{definition.files[0].name}: {warning}") for warning in dict.fromkeys(own)]
     return ProjectPlan(definition, place, plans, networks, volumes, [*definition.model.warnings, *named])
 

@@ -17,6 +17,7 @@ from sextant._project.compose_file.loading import Model
 from sextant._project.compose_file.schema import NETWORK_KEYS, SERVICE_KEYS
 from sextant._project.containers.demands import Unmet, holds_anyway
 from sextant._project.containers.model import ENDPOINTS
+from sextant._project.containers.port_addresses import narrowed_ports_warnings
 from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.errors import ComposeWarning, DevError
 from sextant._project.manifests import workloads
@@ -148,6 +149,8 @@ class _Translator:
         result.shared_claims = {volumes.object_name(definition["name"]) for definition in shared}
         if self._is_local:
             result.objects += network_policies(self._model.document, services)
+            command = "'down' and then 'up'" if result.is_exact else "'sextant dev --docker'"
+            result.warnings += narrowed_ports_warnings({key: one.model for key, one in services.items()}, command)
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
 
