@@ -9,15 +9,18 @@ import pytest
 
 from sextant._project.builds import building
 from sextant._project.builds.building import Artifact
+from sextant._project.builds.contents import Contents
 from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Project, Release
+from sextant._project.builds.release import Project, Release, read_project
 from sextant._project.builds.updates import UpdateRecorder
 from sextant._project.errors import DevError
 from sextant._project.pipeline import release_builder
 from sextant._project.sources.project import BuildKind, Source
+from sextant._project.workloads.translation import Translation
 from sextant.api._project_updates import updates_in
 from sextant.cluster.layout import Layout
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.images.building.builder import build_image
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile_builders import clear_cache
@@ -39,7 +42,7 @@ async def build(tmp_path, monkeypatch, build_artifact, sources=(), updates=None)
     cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), lines.append)
     folders = {"web": "shop", "api": "api", "worker": "shop"}
     sources = sources or [Source(name, tmp_path / folder, BuildKind.RECIPE) for name, folder in folders.items()]
-    release = Release(Project(sources, None, []), {}, {})
+    release = Release(Project(sources, Contents(sources, [], Translation(), None), []), {}, {})
     options = DevOptions(tmp_path, "shop", may_sync=False, may_install=False)
     await release_builder.ReleaseBuilder(options, target, cache, updates).build(release, None, ())
     return release, lines, delivered
@@ -201,5 +204,24 @@ async def test_a_prepared_image_that_was_pruned_is_built_again(tmp_path, monkeyp
     await builder.prepare(source)
     async with cache.locked():
         await clear_cache(cache)
-    await builder.build(Release(Project([source], None, []), {}, {}), None, ())
+    await builder.build(Release(Project([source], Contents([source], [], Translation(), None), []), {}, {}), None, ())
     assert len(delivered) == 1
+
+
+@pytest.mark.parametrize(
+    ("services", "is_explained"), [("{db: {image: postgres}}", True), ("{web: {build: .}}", False), ("", False)]
+)
+async def test_a_failed_build_that_no_service_asks_for_says_why_it_was_built(tmp_path, services, is_explained):
+    folder = tmp_path / "shop"
+    folder.mkdir()
+    (folder / "Dockerfile").write_text("ARG FROM\nFROM ${FROM}\n")
+    if services:
+        (folder / "compose.yaml").write_text(f"services: {services}")
+    options = DevOptions(folder, "shop", may_sync=False, may_install=False)
+    cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), [].append)
+    builder = release_builder.ReleaseBuilder(options, SimpleNamespace(layout=Layout(tmp_path / "data")), cache)
+    with pytest.raises(SextantError, match="Dockerfile:2: expected FROM IMAGE") as failure:
+        await builder.build(Release(await read_project(options, "default"), {}, {}), None, ())
+    last = str(failure.value).splitlines()[-1]
+    assert last.startswith("dev builds shop although no service of compose.yaml asks for it") == is_explained
+    assert ("'sextant dev --docker'" in last) == is_explained

@@ -57,6 +57,16 @@ class Project:
         )
         return source.kind is not BuildKind.RECIPE and (options.may_sync or has_relays)
 
+    def explain_unasked(self, source: Source) -> str:
+        """Return why a program beside a Compose file's services is built, and how to avoid that; "" for any other."""
+        file = self.contents.compose_file
+        if file is None or self.contents.compose.sources or workloads.users_of(source.name, self.objects):
+            return ""
+        return (
+            f"dev builds {source.name} although no service of {file.name} asks for it: as that file builds nothing, "
+            "its services are taken for what this program needs. 'sextant dev --docker' runs only the services"
+        )
+
     @property
     def warnings(self) -> list[str]:
         """What is ignored of the Compose file and the manifests."""

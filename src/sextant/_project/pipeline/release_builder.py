@@ -28,7 +28,7 @@ from sextant._project.copy_back import database_digests
 from sextant._project.copy_back.ignored import ignored_layer, ignored_snapshot
 from sextant._project.deploying.excerpts import excerpt
 from sextant._project.deploying.target import Target, explain_full_disk
-from sextant._project.errors import DevError
+from sextant._project.errors import DevError, ending_with
 from sextant._project.sources.env_samples import uncopied_sample
 from sextant._project.sources.project import BuildKind, Source
 from sextant._project.sources.watching import Snapshot
@@ -121,9 +121,14 @@ class ReleaseBuilder:
         if self.options.trust.confirm and len(groups) > 1:  # another build's output would bury a question
             for group in groups.values():
                 await seek_approvals(group[0], self.options.build, self._sandbox, self._cache)
+
+        async def build_group(group: list[Source]) -> list[Artifact]:
+            with ending_with(release.project.explain_unasked(group[0])):
+                return await self._build(group, is_alone=len(groups) == 1)
+
         try:
             async with asyncio.TaskGroup() as tasks:
-                builds = [tasks.create_task(self._build(one, is_alone=len(groups) == 1)) for one in groups.values()]
+                builds = [tasks.create_task(build_group(group)) for group in groups.values()]
         except ExceptionGroup as failures:
             first = failures.exceptions[0]
             raise first from first.__cause__
