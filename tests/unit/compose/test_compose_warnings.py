@@ -29,8 +29,7 @@ def warnings_of(definition, *services):
 
 def test_a_warning_names_its_service_and_keys(define):
     definition = define(
-        "builder: {image: 'x${NOBODY}', command: a | b, cpu_count: 1},"
-        "a: {build: {context: ., isolation: x}}"
+        "builder: {image: 'x${NOBODY}', command: a | b, cpu_count: 1}, a: {build: {context: ., isolation: x}}"
     )
     warnings = warnings_of(definition, "builder", "a")
     assert [(one.service, one.keys, one.variable) for one in warnings] == [
@@ -45,7 +44,9 @@ def test_a_warning_names_its_service_and_keys(define):
 
 
 def test_only_the_chosen_services_are_warned_of_whatever_their_values_say(define):
-    definition = define("a: {image: x, deploy: {endpoint_mode: ': service b: '}}, b: {image: x, cpu_count: 1, command: a | b}")
+    definition = define(
+        "a: {image: x, deploy: {endpoint_mode: ': service b: '}}, b: {image: x, cpu_count: 1, command: a | b}"
+    )
     assert [(one.service, one.keys) for one in warnings_of(definition, "a")] == [
         ("b", ("command",)),
         ("a", ("deploy.endpoint_mode",)),

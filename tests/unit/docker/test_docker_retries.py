@@ -46,7 +46,8 @@ async def test_a_port_that_gets_its_address_late_also_gets_its_former_port(monke
     published = ports._Published(rights, "172.18.0.2", [mapping])
     saved, clock = [], VirtualClock()
     store = SimpleNamespace(all=lambda: [container], checkpoint=saved.append)
-    table = ports.Ports(SimpleNamespace(clock=clock, spawn=lambda *_: None), store, None, None)
+    rootless = SimpleNamespace(is_separate=True)
+    table = ports.Ports(SimpleNamespace(clock=clock, spawn=lambda *_: None), store, None, rootless)
     table._published[container.id] = published
 
     waiting = asyncio.create_task(table._await_addresses(published))

@@ -372,8 +372,8 @@ def server(image="postgres:15", at=PG, volume=None, mount=None, **container):
     return app(image=image, volumeMounts=mounts, pod={"volumes": volumes}, **container)
 
 
-def hooked_claim(events):
-    metadata = {"name": "data", "annotations": {"helm.sh/hook": events}}
+def claim_with(annotations):
+    metadata = {"name": "data", "annotations": annotations}
     return manifest("v1", "PersistentVolumeClaim", "data", metadata=metadata, spec={})
 
 
@@ -389,7 +389,7 @@ LOSSES = {
     "another subPath": (server(), server(mount={"subPath": "pg"})),
     "another data folder": (server(), server(env={"PGDATA": f"{PG}/pgdata"})),
     "a mount beside the data folder": (server(), server(at="/data")),
-    "a claim that is a hook": (hooked_claim("test"), hooked_claim("pre-upgrade")),
+    "a claim that is a hook": (claim_with({}), claim_with({"helm.sh/hook": "pre-upgrade"})),
 }
 DOUBTS = {
     "a client's version": (server(at="/backups"), server("postgres:17", at="/backups")),

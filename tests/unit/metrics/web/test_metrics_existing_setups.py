@@ -127,13 +127,13 @@ async def test_a_start_after_a_crash_is_not_clean(serving, tmp_path):
     assert (tmp_path / "data/lock").read_text() == ""
 
 
-async def test_the_pages_show_what_will_not_work(serving):
-    async with serving(config="scrape_configs: [{job_name: a, gce_sd_configs: [{project: p, zone: z}]}]") as client:
+async def test_the_pages_show_what_has_no_effect(serving):
+    async with serving(config="runtime: {log_level: debug}") as client:
 
         async def texts():
             return [notification["text"][:30] for notification in await client.data("notifications")]
 
-        await becomes(texts, ['scrape job "a": gce_sd_configs'])
+        await becomes(texts, ["runtime: log_level has no effe"])
 
 
 @needs_peer("promtool")
