@@ -1,5 +1,6 @@
 """Annotations that ask Sextant's nodes for what Docker does and Kubernetes does not. Other clusters ignore them."""
 
+import re
 import signal
 
 from sextant.foundation.jsonio import JSONMapping
@@ -14,6 +15,8 @@ OWNERS_FEATURE = "SextantDockerOwners"
 """The same for ``FILE_OWNERS``."""
 EXACT_PORT_FEATURE = "SextantDockerExactPort"
 """The same for ``EXACT_PORT``."""
+TMPFS_FEATURE = "SextantDockerTmpfs"
+"""The same for ``TMPFS_OWNERS``."""
 FILL_VOLUMES = "sextant.dev/fill-volumes"
 """On a pod: the names of volumes that, while empty, get the image's files and owner at their mount path."""
 SHARED_FOLDERS = "sextant.dev/shared-folders"
@@ -60,6 +63,10 @@ FILES_LINEAGE = "sextant.dev/files-lineage"
 """With ``KEEP_FILES``: a name under which the pods of successive Jobs inherit each other's files."""
 FILE_OWNERS = "sextant.dev/file-owners"
 """On a pod: ``VOLUME=UID:GID,...``, the owners of the files of Secret, ConfigMap and projected volumes."""
+TMPFS_OWNERS = "sextant.dev/tmpfs-owners"
+"""On a pod: ``VOLUME=UID:GID:MODE,...``. For these emptyDirs in memory, each container gets a tmpfs of its own."""
+TMPFS_OWNER = re.compile(r"([0-9]{1,9}):([0-9]{1,9}):0*([0-7]{1,4})")
+"""The ``UID:GID:MODE`` of such an entry."""
 NETWORK_LABEL = "networks.sextant.dev/"
 """With a network's name, a label of a Service and its namespace: its names resolve in all namespaces with the label."""
 OWN_NETWORK, SHARED_NETWORK = "own", "shared"

@@ -296,7 +296,34 @@ def test_memory_backed_mounts_have_their_size(project):
         "/run": "1024",
         "/dev/shm": "1048576",
     }
-    assert project.unmet == ["service a: the options mode of the tmpfs /run: a workload lacks them"]
+    assert project.unmet == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "owner"),
+    [
+        ("tmpfs: ['/t:uid=1000,gid=1001,mode=0755']", "1000:1001:755"),
+        ("tmpfs: ['/t:uid=1000']", "1000:0:1777"),
+        ("volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 0700}}]", "0:0:700"),
+        ("volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 01777}}]", ""),
+        ("tmpfs: ['/t:uid=0,mode=777']", ""),
+    ],
+)
+def test_only_the_local_cluster_gives_a_tmpfs_its_owner_and_mode(project, keys, owner):
+    template = project.read(f"a: {{image: x, {keys}}}").template()
+    (volume,) = template["spec"]["volumes"]
+    annotation = template["metadata"].get("annotations", {}).get("sextant.dev/tmpfs-owners", "")
+    assert (annotation, project.unmet) == (owner and f"{volume['name']}={owner}", [])
+    project.read(f"a: {{image: x, {keys}}}", is_local=False)
+    assert (
+        project.unmet == ["service a: the owner or mode of the tmpfs /t: only the local cluster sets it"][: bool(owner)]
+    )
+
+
+@pytest.mark.parametrize("options", ["uid=me", "gid=", "mode=999", "mode=77777"])
+def test_a_tmpfs_needs_numbers_for_its_owner_and_mode(project, options):
+    (problem,) = project.read(f"a: {{image: x, tmpfs: ['/t:{options}']}}").unmet
+    assert "the tmpfs /t: give numbers" in problem
 
 
 @pytest.mark.parametrize("keys", ["privileged: true", "network_mode: host", "pid: host", "cap_add: [NET_ADMIN]"])

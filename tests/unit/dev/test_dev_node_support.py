@@ -65,3 +65,19 @@ async def test_networks_that_cannot_be_separated_are_refused(tmp_path, monkeypat
         await check_node_support(Mock(), [policy], Layout(tmp_path))
     (warning,) = await check_node_support(Mock(), [policy], Layout(tmp_path), ["networkpolicy/db-networks"])
     assert warning.startswith("other projects can reach")
+
+
+async def test_a_node_that_would_leave_a_tmpfs_open_to_all_is_refused(tmp_path):
+    status = node_status(NodeInfo("old", "127.0.0.1", 1, "10.244.0.0/24", tmp_path), {}, [], Health())
+    client = Mock(list=AsyncMock(return_value={"items": [{"metadata": {"name": "old"}, "status": status}]}))
+    deployment, _ = workloads.generate_workload("web", 80)
+    deployment["spec"]["template"]["metadata"]["annotations"] = {docker_annotations.TMPFS_OWNERS: "t=1:2:700"}
+    status["nodeInfo"]["containerRuntimeVersion"] = "sextant://1"
+    assert await check_node_support(client, [deployment], Layout(tmp_path)) == []
+
+    status["nodeInfo"]["containerRuntimeVersion"] = "containerd://2"
+    with pytest.raises(DevError, match=r"nothing is deployed.*containerd://2.*tmpfs.*deployment/web"):
+        await check_node_support(client, [deployment], Layout(tmp_path))
+    status["declaredFeatures"].remove(docker_annotations.TMPFS_FEATURE)
+    with pytest.raises(DevError, match=r"older Sextant.*tmpfs-owners, which deployment/web needs"):
+        await check_node_support(client, [deployment], Layout(tmp_path))

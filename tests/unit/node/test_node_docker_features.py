@@ -103,3 +103,22 @@ def test_the_stop_signal_reaches_the_runtime_or_is_reported(tmp_path, text, sent
     message = "runtime.v1.ContainerConfig"
     assert SCHEMA.decode(message, SCHEMA.encode(message, config))["stopSignal"] == f"SIGNAL_{sent}"
     assert bool(list(ignored_fields(pod))) == (text == "NO")
+
+
+def test_only_an_empty_dir_in_memory_becomes_a_tmpfs_with_an_owner(tmp_path):
+    def requested(entry):
+        container = {"name": "web", "volumeMounts": [{"name": "t", "mountPath": "/t"}]}
+        volumes = [{"name": "t", "emptyDir": {"medium": "Memory", "sizeLimit": "1Ki"}}, {"name": "d", "emptyDir": {}}]
+        metadata = {"annotations": {"sextant.dev/tmpfs-owners": entry}}
+        pod, config = (
+            {"metadata": metadata, "spec": {"containers": [container], "volumes": volumes}},
+            {"annotations": {}},
+        )
+        request_features(pod, container, config, {"t": tmp_path}, tmp_path)
+        return json.loads(config["annotations"]["sextant.dev/tmpfs-mounts"])
+
+    assert requested("t=1:2:0750") == {"/t": ["uid=1", "gid=2", "mode=750", "size=1024"]}
+    with pytest.raises(VolumeSourceError, match="'t=me' is not VOLUME=UID:GID:MODE"):
+        requested("t=me")
+    with pytest.raises(VolumeSourceError, match="'d' is no emptyDir in memory"):
+        requested("d=1:2:700")

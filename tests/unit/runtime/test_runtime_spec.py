@@ -3,6 +3,7 @@
 import os
 import signal
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -280,3 +281,24 @@ def test_an_images_volumes_lie_inside_it(rootfs: Path) -> None:
     assert [(one["destination"], one["source"]) for one in found] == [
         (name, f"{rootfs}{name}") for name in ("/etc", "/new")
     ]
+
+
+@pytest.mark.parametrize("is_rootless", [False, True])
+def test_without_root_a_read_only_mount_keeps_the_flags_that_the_kernel_locks(is_rootless, monkeypatch) -> None:
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_NOSUID | os.ST_NOEXEC))
+    config = {"mounts": [{"hostPath": "/proc", "containerPath": "/host/proc", "readonly": True}], **context()}
+    spec = build_spec(given(config, clamps=HostLimits(ALL, is_rootless=is_rootless)))
+    (mount,) = (mount for mount in spec["mounts"] if mount["destination"] == "/host/proc")
+    assert mount["options"] == ["rbind", "rprivate", "ro", *(["nosuid", "noexec"] if is_rootless else [])]
+
+
+def test_an_annotated_mount_becomes_a_tmpfs_with_only_an_owner_mode_and_size(tmp_path: Path) -> None:
+    def mounted(options: str) -> dict[str, Any]:
+        config = {"mounts": [{"hostPath": str(tmp_path), "containerPath": "/t"}], **context()}
+        config["annotations"] = {"sextant.dev/tmpfs-mounts": f'{{"/t": {options}}}'}
+        return next(mount for mount in build_spec(given(config))["mounts"] if mount["destination"] == "/t")
+
+    mount = mounted('["uid=1", "mode=700"]')
+    assert (mount["type"], mount["options"]) == ("tmpfs", ["rw", "nosuid", "nodev", "uid=1", "mode=700"])
+    with pytest.raises(InvalidArgumentError, match="valid values: uid, gid, mode, size"):
+        mounted('["rbind"]')

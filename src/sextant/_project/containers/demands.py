@@ -36,7 +36,6 @@ _HOLD_ANYWAY = {
     "logging.driver": "json-file|local",
     "platform": _THIS_PLATFORM,
     "runtime": r"runc|crun|io\.containerd\.runc\.v2",
-    "tmpfs.mode": "1023",  # 01777
     "userns_mode": "host",
 }
 """By key, the values that ask for no more than a container or network has without it. Of a list, one is enough."""

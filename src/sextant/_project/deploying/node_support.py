@@ -23,6 +23,7 @@ _OTHERS = (docker.STAYS_COMPLETED, docker.STOP_SIGNAL, docker.ALL_PORTS, docker.
 _LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_UDP, docker.KEEP_FILES)
 """Those of ``LIFECYCLE_FEATURE`` whose loss is worth a warning."""
 _OWNERS = (docker.FILE_OWNERS,)
+_TMPFS = (docker.TMPFS_OWNERS,)
 
 
 async def check_node_support(
@@ -51,6 +52,7 @@ def _check_separation(objects: Sequence[JSONObject], dispensable: Collection[str
 
 async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
     warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
+    await _require_tmpfs_owners(client, objects, layout)
     with suppress_status(HTTPStatus.FORBIDDEN):  # without the annotations above, deploying takes no rights to nodes
         private = [obj for obj in objects if _has_private_files(obj)]
         await _check(client, private, layout, docker.OWNERS_FEATURE, _OWNERS, essential=_OWNERS)
@@ -58,6 +60,18 @@ async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout
         warnings = warnings or await _check(client, objects, layout, docker.OWNERS_FEATURE, _OWNERS)
         return warnings or await _check_runtimes(client, objects)
     return ["you may not list the nodes, so it is not checked that they keep the files of a container that restarts"]
+
+
+async def _require_tmpfs_owners(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> None:
+    """Raise if a node would leave a tmpfs that has an owner or mode open to all users."""
+    if not (users := [obj for obj in objects if docker.annotation(pod_template(obj) or obj, docker.TMPFS_OWNERS)]):
+        return
+    await _check(client, users, layout, docker.TMPFS_FEATURE, _TMPFS, essential=_TMPFS)
+    for name, runtime in (await _other_runtimes(client)).items():
+        raise DevError(
+            f"nothing is deployed, as the node {name} runs {runtime}, which cannot set the owner or mode of the tmpfs "
+            f"of {describe(users[0])}: restate that mount without them"
+        )
 
 
 def _has_private_files(obj: JSONObject) -> bool:
@@ -86,15 +100,19 @@ async def nodes_have(client: RestClient, feature: str) -> bool:
 async def _check_runtimes(client: RestClient, objects: Sequence[JSONObject]) -> list[str]:
     if not any(docker.annotation(pod_template(obj) or obj, docker.KEEP_FILES) for obj in objects):
         return []
+    return [
+        f"the node {name} runs {runtime}: there, a container that restarts loses what it wrote outside volumes"
+        for name, runtime in (await _other_runtimes(client)).items()
+    ]
+
+
+async def _other_runtimes(client: RestClient) -> dict[str, str]:
+    """Return the runtimes that are not Sextant's, by the names of their nodes."""
     runtimes = {
         node["metadata"]["name"]: ((node.get("status") or {}).get("nodeInfo") or {}).get("containerRuntimeVersion")
         for node in (await client.list(NODES))["items"]
     }
-    return [
-        f"the node {name} runs {runtime}: there, a container that restarts loses what it wrote outside volumes"
-        for name, runtime in runtimes.items()
-        if runtime and not runtime.startswith("sextant")
-    ]
+    return {name: runtime for name, runtime in runtimes.items() if runtime and not runtime.startswith("sextant")}
 
 
 async def _check(

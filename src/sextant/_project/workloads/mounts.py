@@ -95,6 +95,8 @@ class Mounter:
             self._bind(service, source, target, read_only=read_only, may_create=_take_bind_options(mount))
         elif mount.kind == "tmpfs":
             _tmpfs(service, target, mount.take_field("TmpfsOptions.SizeBytes", 0), read_only=read_only)
+            if mode := mount.take_field("TmpfsOptions.Mode"):
+                _own_tmpfs(service, "volumes", target, f"0:0:{mode:o}", is_local=self._is_local)
         else:
             problem = f"the mount at {target}, which has the type {mount.kind}"
             self._refuse(service, target, problem, read_only=read_only or mount.kind == "image")
@@ -104,7 +106,7 @@ class Mounter:
     def _mount_others(self, service: Service) -> None:
         """Mount what other fields than ``Mounts`` ask for."""
         for target, options in service.take_field("HostConfig.Tmpfs", {}).items():
-            _tmpfs_with_options(service, target, options)
+            _tmpfs_with_options(service, posixpath.normpath(target), options, is_local=self._is_local)
         if (size := service.take_field("HostConfig.ShmSize")) and not _is_mounted(service, _SHARED_MEMORY):
             _tmpfs(service, _SHARED_MEMORY, size, read_only=False)
         for kind, field in FILE_FIELDS.items():
@@ -331,7 +333,7 @@ def _config_map(name: str, content: bytes) -> JSONObject:
         return obj | {"binaryData": {"content": base64.b64encode(content).decode()}}
 
 
-def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
+def _tmpfs_with_options(service: Service, target: str, text: str, *, is_local: bool) -> None:
     options = {}
     for option in filter(None, text.split(",")):
         name, _, value = option.partition("=")
@@ -340,9 +342,9 @@ def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
         size = int(byte_size(options.pop("size", "0")))
     except ValueError as error:
         raise DevError(f"service {service.key}: tmpfs {target}:{text}: {error}") from error
-    _tmpfs(service, posixpath.normpath(target), size, read_only="ro" in options)
-    if options.get("mode", "").lstrip("0") in ("777", "1777"):
-        del options["mode"]
+    _tmpfs(service, target, size, read_only="ro" in options)
+    owner = options.pop("uid", "0"), options.pop("gid", "0"), options.pop("mode", "1777")
+    _own_tmpfs(service, "tmpfs", target, ":".join(owner), is_local=is_local)
     defaults = options.keys() & {"noexec", "nosuid", "nodev"}  # Docker's own, which a plain tmpfs lacks here too
     if defaults:
         service.warn(f"ignoring the options {', '.join(sorted(defaults))} of the tmpfs {target}", "tmpfs")
@@ -350,9 +352,26 @@ def _tmpfs_with_options(service: Service, target: str, text: str) -> None:
         service.refuse(f"the options {', '.join(others)} of the tmpfs {target}: a workload lacks them", "tmpfs")
 
 
+def _own_tmpfs(service: Service, key: str, target: str, owner: str, *, is_local: bool) -> None:
+    """Ask the node to give the tmpfs at ``target`` its ``UID:GID:MODE``, unless an emptyDir has that anyway."""
+    if not (match := docker_annotations.TMPFS_OWNER.fullmatch(owner)):
+        service.refuse(f"the uid, gid or mode of the tmpfs {target}: give numbers, and the mode in octal", key)
+    elif match.groups() in (("0", "0", "777"), ("0", "0", "1777")):
+        return
+    elif is_local:
+        entry = f"{_tmpfs_volume(target)}={':'.join(match.groups())}"
+        list_in_annotation(service.template, docker_annotations.TMPFS_OWNERS, entry)
+    else:
+        service.refuse(f"the owner or mode of the tmpfs {target}: only the local cluster sets it", key)
+
+
+def _tmpfs_volume(target: str) -> str:
+    return f"tmpfs-{volumes.digest(target)}"
+
+
 def _tmpfs(service: Service, target: str, size: int, *, read_only: bool) -> None:
     source = {"medium": "Memory"}
     if size > 0:
         source["sizeLimit"] = str(size)
-    volume = {"name": f"tmpfs-{volumes.digest(target)}", "emptyDir": source}
+    volume = {"name": _tmpfs_volume(target), "emptyDir": source}
     volumes.add_mount(service.template, volume, target, read_only=read_only)

@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 import orjson
 
 from sextant.api import docker_annotations
+from sextant.apimachinery.quantity import Quantity
 from sextant.cri._ulimits import ULIMITS
 from sextant.cri.annotations import (
     FILLED_MOUNTS,
@@ -15,6 +16,7 @@ from sextant.cri.annotations import (
     OWN_VOLUMES,
     OWNED_FILES,
     SHARED_MOUNTS,
+    TMPFS_MOUNTS,
     UNRESTRICTED_MOUNTS,
 )
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -71,6 +73,8 @@ def request_features(
     ]
     if filled:
         config["annotations"][FILLED_MOUNTS] = orjson.dumps(filled).decode()
+    if tmpfs_mounts := _tmpfs_mounts(pod, container):
+        config["annotations"][TMPFS_MOUNTS] = orjson.dumps(tmpfs_mounts).decode()
     stop_signal = docker_annotations.signal_name(docker_annotations.annotation(pod, docker_annotations.STOP_SIGNAL))
     if stop_signal and container in pod["spec"]["containers"]:
         config["stopSignal"] = f"SIGNAL_{stop_signal}"
@@ -92,6 +96,26 @@ def request_features(
     user = docker_annotations.annotation(pod, docker_annotations.USER)
     if user and context.get("runAsUser") is None and container in pod["spec"]["containers"]:
         config["linux"]["securityContext"]["runAsUsername"] = user
+
+
+def _tmpfs_mounts(pod: JSONMapping, container: JSONMapping) -> dict[str, list[str]]:
+    """Return the options of each tmpfs in ``TMPFS_OWNERS``, by its path in the container.
+
+    The runtime mounts them, since only there do the ids have their meaning in the container's user namespace.
+    """
+    empty_dirs = {volume["name"]: volume.get("emptyDir") or {} for volume in pod["spec"].get("volumes") or ()}
+    options = {}
+    for entry in docker_annotations.listed_names(pod, docker_annotations.TMPFS_OWNERS):
+        name, _, text = entry.partition("=")
+        if not (owner := docker_annotations.TMPFS_OWNER.fullmatch(text)):
+            raise VolumeSourceError(f"{docker_annotations.TMPFS_OWNERS}: {entry!r} is not VOLUME=UID:GID:MODE")
+        if empty_dirs.get(name, {}).get("medium") != "Memory":
+            raise VolumeSourceError(f"{docker_annotations.TMPFS_OWNERS}: {name!r} is no emptyDir in memory")
+        options[name] = [f"uid={int(owner[1])}", f"gid={int(owner[2])}", f"mode={owner[3]}"]
+        if size := Quantity.parse(empty_dirs[name].get("sizeLimit") or 0).value():
+            options[name].append(f"size={size}")
+    mounts = container.get("volumeMounts") or ()
+    return {_container_path(mount): options[mount["name"]] for mount in mounts if mount["name"] in options}
 
 
 def _for_kept_user(

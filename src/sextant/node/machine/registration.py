@@ -45,6 +45,7 @@ DECLARED_FEATURES = (
     docker_annotations.EXACT_PORT_FEATURE,
     docker_annotations.LIFECYCLE_FEATURE,
     docker_annotations.OWNERS_FEATURE,
+    docker_annotations.TMPFS_FEATURE,
 )
 _PRESSURES = {
     "MemoryPressure": (

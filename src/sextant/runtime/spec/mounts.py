@@ -2,6 +2,7 @@
 
 import functools
 import os
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +18,7 @@ PROPAGATION = {
     "PROPAGATION_HOST_TO_CONTAINER": "rslave",
     "PROPAGATION_BIDIRECTIONAL": "rshared",
 }
+_LOCKED_FLAGS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,27 @@ def requested_mount(request: dict[str, Any]) -> dict[str, Any]:
     if not set(extra) <= {"noexec", "nodev", "nosuid"}:
         raise InvalidArgumentError(f"mount {target!r}: options {extra} (valid values: noexec, nodev, nosuid)")
     return _bind(target, str(source), [propagation, access, *extra], recursive=True)
+
+
+def requested_tmpfs(request: dict[str, Any], options: list[str]) -> dict[str, Any]:
+    """Return a new tmpfs with ``options``, to take the place of a CRI ``Mount``."""
+    target = request["containerPath"]
+    if not all(re.fullmatch(r"(uid|gid|mode|size)=[0-9]+", option) for option in options):
+        raise InvalidArgumentError(f"tmpfs {target!r}: options {options} (valid values: uid, gid, mode, size)")
+    flags = ["ro" if request.get("readonly") else "rw", "nosuid", "nodev"]
+    return {"destination": target, "type": "tmpfs", "source": "tmpfs", "options": [*flags, *options]}
+
+
+def with_locked_flags(mount: dict[str, Any]) -> dict[str, Any]:
+    """Give a read-only bind mount its source's flags, for a runtime without root.
+
+    runc 1.1 would clear them when it remounts, which the kernel refuses for the machine's mounts, such as ``/proc``.
+    """
+    if mount["type"] != "bind" or "ro" not in mount["options"]:
+        return mount
+    flags = os.statvfs(mount["source"]).f_flag
+    locked = [name for name, bit in _LOCKED_FLAGS.items() if flags & bit and name not in mount["options"]]
+    return mount | {"options": [*mount["options"], *locked]}
 
 
 def merge(defaults: list[dict[str, Any]], requested: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -6,8 +6,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from sextant.cri._ulimits import ULIMITS, parse_ulimits
-from sextant.cri.annotations import EXTENDED_VARIABLES, UNSET_VARIABLES
+from sextant.cri.annotations import EXTENDED_VARIABLES, TMPFS_MOUNTS, UNSET_VARIABLES
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.spec import apparmor, seccomp
 from sextant.runtime.spec import capabilities as caps
@@ -203,7 +205,16 @@ def _mounts(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
     )
     read_only = bool(security_context(given.config).get("readonlyRootfs"))
     defaults += mount_rules.pod_mounts(given.files, read_only_rootfs=read_only)
-    return mount_rules.merge(defaults, [mount_rules.requested_mount(m) for m in given.config.get("mounts") or []])
+    tmpfs = orjson.loads((given.config.get("annotations") or {}).get(TMPFS_MOUNTS) or "{}")
+    requested = [
+        mount_rules.requested_tmpfs(request, tmpfs[request["containerPath"]])
+        if request.get("containerPath") in tmpfs
+        else mount_rules.requested_mount(request)
+        for request in given.config.get("mounts") or []
+    ]
+    if given.clamps.is_rootless:
+        requested = list(map(mount_rules.with_locked_flags, requested))
+    return mount_rules.merge(defaults, requested)
 
 
 def _resources(config: dict[str, Any]) -> dict[str, Any]:
