@@ -1,6 +1,6 @@
 """Each key of a Compose file gives the container that the last release made, so an upgrade recreates none.
 
-A pod differs only by its seccomp filter and its restart policy.
+A pod differs only by its seccomp filter, its restart policy, and the owner and mode of a tmpfs.
 """
 
 import json
@@ -56,8 +56,8 @@ def test_workloads_have_the_pods_of_the_last_release(outputs):
     assert present.keys() == released.keys()
     for pod in (*present.values(), *released.values()):
         pod["spec"].setdefault("securityContext", {}).pop("seccompProfile", None)
-        for key in ("sextant.dev/restart", "sextant.dev/stays-completed", "sextant.dev/stays-ended"):
-            pod["metadata"].setdefault("annotations", {}).pop(key, None)
+        for key in ("restart", "stays-completed", "stays-ended", "tmpfs-owners"):
+            pod["metadata"].setdefault("annotations", {}).pop(f"sextant.dev/{key}", None)
     for pods in (present, released):  # another cluster refuses a secret with an owner, which used to lose its mode
         for name in (name for name in pods if name.startswith("remote")):
             for volume in pods[name]["spec"].get("volumes", ()):
