@@ -45,6 +45,7 @@ def check(project, keys, **options):
         ("volumes: ['/proc:/host/proc:rw']", "--allow-path /proc\n"),
         ("volumes: ['/sys:/host/sys:rw']", "--allow-path /sys\n"),
         ("volumes: ['/sys/fs/cgroup:/sys/fs/cgroup:rw']", "--allow-path /sys/fs/cgroup\n"),
+        ("volumes: ['/lib/modules:/lib/modules:rw']", "--allow-path /"),
         ("volumes: ['share:/data:rw']", "driver_opts"),
         ("volumes: ['plugin:/data:rw']", "driver"),
         ("volumes: ['memory:/data:rw']", "driver_opts"),

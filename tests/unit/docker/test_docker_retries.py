@@ -31,7 +31,7 @@ async def test_a_restart_that_fails_before_its_launch_shows_the_cause(monkeypatc
     assert "the API server does not answer" in container.state.error
 
 
-async def test_a_port_that_gets_its_address_late_also_gets_its_former_port(monkeypatch):
+async def test_a_port_that_gets_its_address_late_leaves_loopback(monkeypatch):
     async def open_listener(_rights, binding, port, _address):
         return Listener(binding, port)
 
@@ -57,5 +57,4 @@ async def test_a_port_that_gets_its_address_late_also_gets_its_former_port(monke
     await waiting
     assert container.ports == {"80/tcp": [{"HostIp": "192.0.2.10", "HostPort": "8098"}]}
     assert saved == [container]
-    assert mapping.former is not None
-    assert (mapping.former.binding.host_ip, mapping.former.port) == ("127.0.0.1", 8098)
+    assert mapping.former is None

@@ -24,14 +24,13 @@ STORED_ELSEWHERE = (
 _DOCKERS_SOCKET = re.compile(r"/+(var/)?run/(user/[0-9]+/)?docker\.sock(\.raw)?")
 _ENGINE_SOCKETS = {"docker.sock", "docker.sock.raw", "podman.sock"}
 _SYSTEM_PATHS = (
-    *("/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/machine-id", "/etc/ssl/certs"),
+    *("/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/machine-id"),
     *("/etc/hosts", "/etc/resolv.conf", "/etc/passwd", "/etc/group"),
-    *("/lib/modules", "/run/dbus", "/var/run/dbus", "/run/udev"),
-    *("/dev/shm", "/dev/dri", "/dev/snd", "/dev/bus/usb", "/tmp/.X11-unix"),  # noqa: S108 - only compared
+    *("/run/dbus", "/var/run/dbus", "/tmp/.X11-unix"),  # noqa: S108 - only compared
 )
-"""Parts of the operating system that projects often mount without ``:ro``, although they keep no data there.
+"""System files of which an image has its own, and folders that hold only sockets.
 
-``/proc`` and ``/sys`` are not among them: a service that mounts those reports on the machine, or changes it.
+Folders such as ``/proc``, ``/lib/modules`` and ``/dev/dri`` are not among them: a service that mounts one needs it.
 """
 
 
