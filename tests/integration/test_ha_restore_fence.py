@@ -61,7 +61,7 @@ class Machine:
     def start(self, *flags):
         etcd = programs.find_etcd()
         usual = programs.server_arguments(etcd, self.layout, require_member(self.layout))
-        usual = [flag for flag in usual if not flag.startswith("--listen-client-urls")]
+        usual = [flag for flag in usual if not flag.startswith(("--listen-client-urls", "--listen-metrics-urls"))]
         self.server.command = [etcd.server, *usual, f"--listen-client-urls={client_url(self.address)}", *flags]
         self.server.start()
 
@@ -134,7 +134,6 @@ def machines(tmp_path, monkeypatch):
     EtcdPKI(first.layout).ensure_member(first.address)
     for other in others:
         shutil.copytree(first.layout.etcd_pki, other.layout.etcd_pki, ignore=shutil.ignore_patterns("member.*"))
-    monkeypatch.setattr(programs, "_metrics_flags", lambda _: [])
     monkeypatch.setattr(_on_etcd, "supervisor_pid", lambda _: 1)
     monkeypatch.setattr(_on_etcd, "published", AsyncMock(return_value=addresses))
     monkeypatch.setattr(_on_etcd.pausing, "paused", lambda _: contextlib.nullcontext(first.server.kill()))

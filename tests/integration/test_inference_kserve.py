@@ -45,7 +45,8 @@ async def settle(client, uri, ready="True", **more):
 
     async def conditions():
         status = (await client.get(SERVICES, "m", "default")).get("status", {})
-        return [(status["observedGeneration"], one["status"]) for one in status.get("conditions", ())]
+        readiness = (one for one in status.get("conditions", ()) if one["type"] == "Ready")
+        return [(status["observedGeneration"], one["status"]) for one in readiness]
 
     await becomes(conditions, [(generation, ready)])
 
@@ -228,7 +229,7 @@ async def test_a_canary_percentage_for_the_promoted_version_rolls_back_and_a_wit
 
     async def warnings():
         events = (await client.list(CORE_EVENTS, "default"))["items"]
-        return {event["message"].partition(";")[0] for event in events if "canary" in event["message"]}
+        return {event["message"].partition(";")[0] for event in events if event["reason"] == "CanaryIgnored"}
 
     async with Cluster(OPTIONS) as cluster:
         await allow(client := cluster.client(), tmp_path)

@@ -53,10 +53,11 @@ def change(cluster, operator, mode):
         ("hopeless", "Stalled", "no such mode"),
     ],
 )
-def test_a_failed_generation_is_neither_ready_nor_observed(cluster, mode, condition, message):
+def test_a_failed_generation_is_not_ready(cluster, mode, condition, message):
     operator = cluster.start(things(), strict=False)
     assert change(cluster, operator, "good") == (1, {"Ready": "True"})
-    assert change(cluster, operator, mode) == (1, {"Ready": "False", condition: "True"})
+    observed = 2 if condition == "Stalled" else 1  # kstatus reads Stalled only of an observed generation
+    assert change(cluster, operator, mode) == (observed, {"Ready": "False", condition: "True"})
     version = cluster.call("GET", THING)["metadata"]["resourceVersion"]
     operator.advance(60)
     assert cluster.call("GET", THING)["metadata"]["resourceVersion"] == version
@@ -78,7 +79,7 @@ def test_a_timers_success_does_not_hide_the_reconcilers_failure(cluster):
     app.timer(Thing, every=1)(lambda _thing, ctx: ctx.conditions.set("Ready", True, "Probed"))
     operator = cluster.start(app, strict=False)
     change(cluster, operator, "good")
-    assert change(cluster, operator, "hopeless") == (1, {"Ready": "False", "Stalled": "True"})
+    assert change(cluster, operator, "hopeless") == (2, {"Ready": "False", "Stalled": "True"})
 
 
 def test_why_names_the_exception(cluster):

@@ -23,7 +23,7 @@ service: {pipelines: {profiles: {receivers: [otlp], exporters: [sink]}}}
 
 @pytest.mark.parametrize(
     ("type_", "protocol", "more"),
-    [("otlp", "grpc", ""), ("otlphttp", "http", ""), ("otlphttp", "http", ", encoding: json")],
+    [("otlp", "grpc", ", tls: {insecure: true}"), ("otlphttp", "http", ""), ("otlphttp", "http", ", encoding: json")],
 )
 async def test_requests_arrive_unmerged_with_their_dictionaries(type_, protocol, more, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("OTEL_RESOURCE_ATTRIBUTES", "zone=a,service.name=other")

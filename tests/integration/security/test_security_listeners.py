@@ -42,6 +42,7 @@ NOT_GUARDED = {
     "cli/commands/console.py": "only binds the socket that the guarded console inherits",
     "cluster/_allowed_users.py": "only connects to itself",
     "cluster/_etcd_metrics_port.py": "only tries whether a port is free",
+    "images/building/_slirp_hook.py": "carries TCP, in a build step's network",
     "node/dns/server.py": "speaks DNS",
     "node/services/healthcheck.py": "tells only the number of local endpoints, as kube-proxy does",
     "telemetry/receivers/sockets/streams.py": "takes lines over TCP",

@@ -61,8 +61,8 @@ class OwnOperator(Operator):
 
 
 class OwnContext(Context[Any]):
-    async def apply(self, *objects: Object | CustomResource[Any, Any]) -> list[Object]:
-        return await super().apply(*objects)
+    async def apply(self, *objects: Object | CustomResource[Any, Any], adopt: bool = False) -> list[Object]:
+        return await super().apply(*objects, adopt=adopt)
 
     async def get(
         self, resource: type[CustomResource[Any, Any]] | ResourceType, name: str, namespace: str | None = None

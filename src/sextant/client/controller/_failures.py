@@ -44,6 +44,17 @@ class ObjectFailures:
     ready: JSONObject | None = None
     """The condition Ready=True that a failure has replaced, and which returns when nothing fails."""
 
+    def has_verdict(self, wanted: list[JSONObject], generation: int) -> bool:
+        """Whether ``generation`` counts as observed: nothing fails, or the status says what has failed.
+
+        It does if every failing function has given up, or if the functions have set a condition to False themselves.
+        """
+        if all(failure.reason == GAVE_UP for failure in self.by_function.values()):
+            return True
+        own = (item for item in wanted if not _is_about_failure(item))
+        current = (item for item in own if item.get("observedGeneration", generation) == generation)
+        return any(item["status"] == "False" for item in current)
+
     def conditions(
         self, wanted: list[JSONObject], stored: list[JSONObject], generation: int, now: Callable[[], float]
     ) -> list[JSONObject]:
@@ -64,7 +75,11 @@ class ObjectFailures:
             changed["Ready"] = False
         for kind, status in changed.items():
             shown.set(kind, status, failure.reason, failure.message)
-        return list((own | {item["type"]: item for item in shown.items if item["type"] in changed}).values())
+        added = {item["type"]: dict(item) for item in shown.items if item["type"] in changed}
+        if own and not any("observedGeneration" in item for item in own.values()):
+            for item in added.values():
+                del item["observedGeneration"]  # a definition that does not declare the field would refuse the status
+        return list((own | added).values())
 
 
 def _is_about_failure(condition: JSONObject) -> bool:

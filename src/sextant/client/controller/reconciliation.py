@@ -235,7 +235,7 @@ class Context(Generic[C]):
     async def write_status(self) -> JSONObject | None:
         """Write status and conditions if they differ from what the object has. Returns the object if it was written.
 
-        While a function fails for the object, the conditions say so, and ``observedGeneration`` does not advance.
+        While a function fails for the object, the conditions say so, and ``observedGeneration`` may be held back.
         """
         if self._definition.is_foreign:
             return await self._write_foreign_status()
@@ -245,7 +245,7 @@ class Context(Generic[C]):
         status = {**self._wanted_status(), **({"conditions": conditions} if conditions else {})}
         has_own_fields = self.status is not None and self._old_status
         was_written = has_own_fields or self._old_status.keys() & {"conditions", "observedGeneration"}
-        if not failures.by_function and (status or was_written):
+        if failures.has_verdict(self.conditions.items, generation) and (status or was_written):
             status["observedGeneration"] = generation
         elif "observedGeneration" in self._old_status:
             status["observedGeneration"] = self._old_status["observedGeneration"]
