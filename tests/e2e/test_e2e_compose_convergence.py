@@ -447,19 +447,6 @@ def test_pre_start_is_as_confined_as_its_service(compose):
     assert (user, int(capabilities, 16), no_new_privileges, access) == ("70", 1, "1", "ro")
 
 
-def test_exec_and_logs_find_a_service_as_a_deployment(compose):
-    compose.define(web=service("echo started; exec sleep inf"))
-    compose("up -d")
-    namespace = objects(compose, "services")[0]["metadata"]["namespace"]
-
-    def sextant(verb, *words):
-        return compose.cluster.run([sys.executable, "-m", "sextant", verb, "-n", namespace, *words])
-
-    assert sextant("exec", "deployment/web", "--", "echo", "inside").out == "inside\n"
-    assert sextant("logs", "deploy/web").out == "started\n"
-    assert 'deployments.apps "absent" not found' in sextant("logs", "deploy/absent").err
-
-
 def test_a_service_has_dockers_network_mode_restarts_and_owners(compose):
     (compose.folder / "app").mkdir()
     os.chown(compose.folder / "app", 1000, 1000)

@@ -177,10 +177,7 @@ x-sextant: {{kubernetes: {form == "workloads"}}}
     project = Folder(cluster, form, {"compose.yaml": compose})
     project.namespace = f"dev-{form}"
     project.sextant("compose", "up", "-d")
-    workloads = [
-        one for one in project.get("deployments") if "sextant.dev/facade.v1" not in one["metadata"]["annotations"]
-    ]
-    assert bool(workloads) == (form == "workloads")
+    assert bool(project.get("deployments")) == (form == "workloads")
     until(lambda: "Exited (3)" in project.sextant("compose", "ps", "-a", "api").out, 120)
     assert project.ask("http://localhost:5082") == "served"
     script = "timeout 2 wget -q -O- http://db || echo apart"

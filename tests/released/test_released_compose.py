@@ -118,25 +118,6 @@ def test_the_way_back_to_a_release_without_the_engine_leaves_no_container_runnin
     assert compose("exec db cat /data/index.html").lines == ["started"] * 2
 
 
-def test_0_4_0_gets_its_running_containers_back_without_facades(cluster, sixth_release, tmp_path):
-    def deployments():
-        return cluster.run([sys.executable, "-m", "sextant", "get", "deploy", "-n", "dev-shop", "-o", "name"]).lines
-
-    old = on_release(sixth_release, cluster)
-    compose = Compose(old, tmp_path / "shop")
-    compose.define(top={"volumes": {"data": {}}}, db=DB)
-    compose("up -d")
-    upgrade(compose, cluster)
-    until(deployments)
-
-    done = cluster.sextant("upgrade --rollback", timeout=400)
-    assert done.code == 0, done.err
-    assert deployments() == []
-    compose.cluster = old
-    compose("up -d")
-    assert compose("exec db cat /data/index.html").lines == ["started"]
-
-
 @needs_buildah
 def test_buildkit_recreates_no_container_of_0_4_0_until_an_edit(cluster, sixth_release, tmp_path):
     require_peers()

@@ -39,7 +39,7 @@ NEEDS_LINUX = {
         diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes diagnosis_of_past_errors
         cli_compose_on_engine cli_docker_clients diagnosis_of_flows
         cli_compose_conventions cli_compose_engine_failures cli_compose_leftovers
-        controllers_facades controllers_volume_moves
+        controllers_volume_moves
         diagnosis_of_any_objects diagnosis_of_second_parties diagnosis_timeline
     """,
     "tables that `dev` and the collector share with portable code": """

@@ -31,7 +31,6 @@ COVERED_BY = {
     "CustomResourceDefinition": "verb/create/custom-resource",
     "NodeRestriction": "authorizer/Node/many",
     "RBACEscalation": "authorizer/RBAC/escalation",
-    "ComposeFacades": "verb/delete",
     **dict.fromkeys(
         ("AlwaysPullImages", "DenyServiceExternalIPs", "NamespaceAutoProvision", "PodNodeSelector"),
         "admission/optional",

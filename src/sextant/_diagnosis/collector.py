@@ -45,7 +45,7 @@ from sextant._diagnosis.services import ingress_controllers, routes
 from sextant._diagnosis.signatures import REJECTED_LOGIN
 from sextant._diagnosis.snapshot import FailingSpan, LogTail, PortState, Snapshot, Unreadable
 from sextant._diagnosis.suspicions import stray_characters
-from sextant.api._containers import ENGINE_NAMESPACE, is_facade
+from sextant.api._containers import ENGINE_NAMESPACE
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._flows import read_flows
@@ -336,7 +336,7 @@ class _Reader:
     async def _list(self, resource: ResourceType, namespace: str) -> None:
         selection, items = Selection(metadata_only=resource in (SECRETS, CONFIGMAPS)), []
         async for page in self._client.list_pages(resource, namespace, selection=selection):
-            items += [_trimmed(resource, item) for item in page.get("items") or () if not is_facade(item)]
+            items += [_trimmed(resource, item) for item in page.get("items") or ()]
         self._objects.setdefault(_key(resource), {}).update((meta.key_of(item), item) for item in items)
         self._scopes.setdefault(_key(resource), set()).add(namespace)
 

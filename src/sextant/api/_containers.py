@@ -25,11 +25,6 @@ STATE_ANNOTATION = "sextant.dev/container-state.v1"
 REQUEST_ANNOTATION = "sextant.dev/container-request.v1"
 DROPPED_ANNOTATION = "sextant.dev/dropped.v1"
 """On the Service of a Compose service: a list of ``Dropped``."""
-FACADE_LABEL = "sextant.dev/facade-of"
-"""On a Deployment, Job or Service that only describes the containers of the Compose service that it names.
-
-The key alone is the label selector of all such objects. See ``_facades``.
-"""
 
 Action = Literal["start", "stop", "restart"]
 
@@ -120,10 +115,6 @@ def record_in(secret: JSONMapping) -> JSONObject:
         return msgspec.json.decode(base64.b64decode((secret.get("data") or {}).get("record") or ""), type=dict)
     except ValueError, msgspec.DecodeError:
         return {}
-
-
-def is_facade(obj: JSONMapping) -> bool:
-    return FACADE_LABEL in ((obj.get("metadata") or {}).get("labels") or ())
 
 
 def state_of(pod: JSONMapping) -> ContainerState | None:

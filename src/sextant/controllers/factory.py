@@ -3,11 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
-from sextant.api._facades import FACADE_CONTROLLER
 from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.leaderelection import LeaseSettings, unique_identity
 from sextant.client.rest import RestClient
-from sextant.controllers._facades.controller import FacadeController
 from sextant.controllers.builtin import CONTROLLERS, SERVICE_ACCOUNTS
 from sextant.controllers.context import Controller, ControllersConfig
 from sextant.controllers.manager import COMPONENT_NAME, Constructor, ControllerManager
@@ -21,9 +19,7 @@ GROUPS = ("system:serviceaccounts", f"system:serviceaccounts:{NAMESPACE}")
 
 
 def create(config: ControllersConfig, deps: Deps) -> ControllerManager:
-    # Only a real cluster has Docker's engine, so simulations, plans and the stand-alone program lack this controller.
-    built_in = {**CONTROLLERS, FACADE_CONTROLLER: FacadeController}
-    return manager_on(deps["apiserver"], config, deps.get("registry"), built_in=built_in)
+    return manager_on(deps["apiserver"], config, deps.get("registry"))
 
 
 def manager_on(

@@ -7,7 +7,6 @@ from typing import TypeVar
 
 import orjson
 
-from sextant.api._containers import is_facade
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.cache.sharing import share_equal_values
@@ -211,7 +210,6 @@ class _Reader:
                 if error.code != 403:
                     raise
                 self._gaps[resource.group_resource, namespace] = FORBIDDEN
-        objects = [obj for obj in objects if not is_facade(obj)]  # they are no workloads, and start nothing
         return _without_old_releases(objects) if resource == SECRETS else objects
 
     def _kept(self, resource: ResourceType, obj: JSONObject) -> JSONObject:

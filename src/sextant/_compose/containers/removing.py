@@ -21,7 +21,7 @@ from sextant._compose.threads import Background
 def removing(project: Project, containers: Sequence[Container], volumes: AnonymousVolumes) -> Iterator[None]:
     yield
     if project.place:
-        _withdraw_facades(project)
+        _withdraw_services(project)
     if volumes is not AnonymousVolumes.KEEP:
         release_anonymous_volumes(project, containers, deletes=volumes is AnonymousVolumes.DELETE)
 
@@ -36,7 +36,7 @@ def taking_down(project: Project, removed: Sequence[Container], request: TakeDow
     remove_networks(project)
     remove_dataless_volumes(project, with_tmpfs=request.deletes_volumes)
     if project.place:
-        _withdraw_facades(project)
+        _withdraw_services(project)
         _release_volumes(project, removed, request)
     if request.deletes_volumes:
         remove_volumes_of_docker_compose(project, request.services)
@@ -47,11 +47,11 @@ def taking_down(project: Project, removed: Sequence[Container], request: TakeDow
 
 
 def _load_api_client() -> None:
-    """Import what ``_withdraw_facades`` needs while the containers stop."""
+    """Import what ``_withdraw_services`` needs while the containers stop."""
     import sextant._compose.convergence.cluster.services  # noqa: F401
 
 
-def _withdraw_facades(project: Project) -> None:
+def _withdraw_services(project: Project) -> None:
     from sextant._compose.convergence.cluster.services import withdraw
 
     withdraw(project)

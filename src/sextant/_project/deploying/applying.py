@@ -22,7 +22,6 @@ from sextant._project.manifests.workloads import (
     section,
 )
 from sextant._project.trust.approval import Trust
-from sextant.api._containers import is_facade
 from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
 from sextant.api._workloads.rollout import condition, has_missed_image, is_rolled_out
 from sextant.api._workloads.templates import pod_template
@@ -132,9 +131,6 @@ class Deployer:
             obj["metadata"].pop("namespace", None)
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         before = await find(self._client, resource, name, namespace)
-        if before and is_facade(before):
-            await delete_object(self._client, resource, name, namespace, meta.uid(before))
-            before = None
         standing = await self.ownership.admit(resource, obj, before) if before else Standing.OWN
         if before and standing is not Standing.OWN:
             await self._record_borrower(resource, before, standing)

@@ -15,7 +15,6 @@ from sextant._project.deploying.borrowing import BORROWERS_MANAGER, borrower_lab
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import HOME_LABEL, PROJECT_LABEL, describe
 from sextant._project.trust.approval import Trust
-from sextant.api._containers import is_facade
 from sextant.api._projects import EXTERNAL_ANNOTATION
 from sextant.api.docker_annotations import TWIN_OF, annotation
 from sextant.apimachinery import meta
@@ -112,7 +111,7 @@ class Ownership:
             return None
         namespace = (meta.namespace(obj) or self._owner.namespace) if resource.namespaced else ""
         live = await find(self._client, resource, meta.name(obj), namespace)
-        if live is None or is_facade(live) or meta.uid(live) in self._adopted:
+        if live is None or meta.uid(live) in self._adopted:
             return None
         return live if await self._standing(resource, obj, live) is Standing.FOREIGN else None
 

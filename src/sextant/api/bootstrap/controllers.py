@@ -28,15 +28,6 @@ CONTROLLERS: dict[str, tuple[str, ...]] = {
         EVENTS,
     ),
     "clusterrole-aggregation-controller": (f"escalate patch update {READ} | rbac.authorization.k8s.io | clusterroles",),
-    "compose-facade-controller": (
-        f"create delete patch {READ} | apps | deployments",
-        "update | apps | deployments/status",
-        f"create delete {READ} | batch | jobs",
-        "update | batch | jobs/status",
-        f"create delete {READ} | core | services",
-        "get | core | configmaps",
-        "delete | core | configmaps | sextant-facades-withheld",
-    ),
     "cronjob-controller": (
         f"update {READ} | batch | cronjobs",
         f"create delete patch update {READ} | batch | jobs",

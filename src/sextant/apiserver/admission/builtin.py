@@ -4,7 +4,6 @@ from sextant.apiserver.admission.chain import AdmissionPlugin
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.plugins import hardening
-from sextant.apiserver.admission.plugins._facades import ComposeFacades
 from sextant.apiserver.admission.plugins.certificates import CertificateRequester
 from sextant.apiserver.admission.plugins.defaultclass import DefaultIngressClass, DefaultStorageClass
 from sextant.apiserver.admission.plugins.expansion import PersistentVolumeClaimResize
@@ -54,7 +53,6 @@ def built_in_plugins(
         PodTopologyLabels(live),
         NodeDeclaredFeatureValidator(live),
         PodResizeValidator(live),
-        ComposeFacades(live),
         ResourceQuota(live, registry, clock, shared_store),
     ]
 

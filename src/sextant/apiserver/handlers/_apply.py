@@ -37,7 +37,7 @@ async def applying(
     ctx: RequestContext, registered: RegisteredResource, schema: Schema, environment: HandlerDependencies, body: bytes
 ) -> Transform:
     """Return the function that applies the document in ``body`` to the live object, or to none."""
-    document, duplicates = await parse_applied(ctx, body)
+    document, duplicates = await _parse(ctx, body)
     if await ctx.slicer.run(meta.is_nested_deeper, document):
         raise status.bad_request(f"exceeded max depth of {meta.DEEPEST}")
     applied = _of_kind(await ctx.slicer.run(with_integers, document), registered)
@@ -82,7 +82,7 @@ async def applying(
     return transform
 
 
-async def parse_applied(ctx: RequestContext, body: bytes) -> tuple[Any, list[str]]:
+async def _parse(ctx: RequestContext, body: bytes) -> tuple[Any, list[str]]:
     """Parse the body as YAML. Most clients send JSON, for which there is a much faster parser."""
     if body.lstrip()[:1] == b"{":
         with status.suppress_status(400):

@@ -3,7 +3,7 @@
 The patch is applied to the live object as the client sees it, and again when somebody else wrote in between.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -15,7 +15,6 @@ from sextant.apimachinery import field, meta, status, typed
 from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind
-from sextant.apimachinery.managedfields import LAST_APPLIED
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
 from sextant.apimachinery.patch import merge as merge_patch
@@ -23,11 +22,10 @@ from sextant.apimachinery.patch import strategic_merge as strategic_patch
 from sextant.apimachinery.patch.errors import check_nesting
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers._apply import applying
-from sextant.apiserver.handlers._facades import FacadeGivesWay, replacement_of
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
-from sextant.apiserver.objects.contract import Transform, WriteOptions, WriteResult
+from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.body import (
@@ -72,12 +70,6 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         patched = await ctx.slicer.run(_patching, ctx, registered, body, media_type)
 
     async def transform(old: JSONObject | None) -> JSONObject:
-        if old is not None and (manifest := await replacement_of(old, ctx, body, is_apply=is_apply)):
-            await environment.require_create(ctx)
-            workload = await (patched(None) if is_apply else _as_created_by_kubectl(ctx, registered, manifest))
-            _check_identity(ctx, registered, workload)
-            workload["metadata"].pop("resourceVersion", None)  # as in any apply that creates
-            raise FacadeGivesWay(workload)
         new = await patched(old)
         _check_identity(ctx, registered, new)
         return new
@@ -92,32 +84,12 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         options=options,
     )
     try:
-        written = await _update_or_replace(update, ctx, registered, options)
+        written = await update()
     except status.StatusError as error:
         if error.reason != "AlreadyExists":
             raise
-        written = await _update_or_replace(update, ctx, registered, options)  # another request has created the object
+        written = await update()  # a concurrent apply has created the object
     return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
-
-
-async def _update_or_replace(
-    update: Callable[[], Awaitable[WriteResult]],
-    ctx: RequestContext,
-    registered: RegisteredResource,
-    options: WriteOptions,
-) -> WriteResult:
-    """Run ``update``, or create the workload to which a facade gives way."""
-    try:
-        return await update()
-    except FacadeGivesWay as replacement:
-        created = await registered.store.create(replacement.workload, namespace=ctx.info.namespace, options=options)
-        return WriteResult(created, created=True)
-
-
-async def _as_created_by_kubectl(ctx: RequestContext, registered: RegisteredResource, manifest: bytes) -> JSONObject:
-    """Return the object that a client-side apply creates of a manifest, with checked fields and with defaults."""
-    annotated = {"metadata": {"annotations": {LAST_APPLIED: manifest.decode()}}}
-    return await _patching(ctx, registered, manifest, MERGE_PATCH)(annotated)
 
 
 def accepted_types(registered: RegisteredResource) -> tuple[str, ...]:

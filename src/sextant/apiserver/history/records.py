@@ -4,7 +4,6 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from sextant.api._containers import is_facade
 from sextant.api._project_updates import without_updates
 from sextant.api._workloads.diff import diff, mask
 from sextant.api.changes import Change, EventSummary, Operation
@@ -74,8 +73,6 @@ def record_of(write: Write) -> Change | None:
     obj: JSONObject = new or old or {}
     if (commit.resource.group, commit.resource.plural) in _EVENTS:
         return _event(write, obj)
-    if is_facade(obj):  # the service that it describes has its own records
-        return None
     if (commit.resource.group, commit.resource.plural) == ("", "configmaps"):
         old, new = (without_updates(one) if one else None for one in (old, new))
     operation = _operation(old, new)

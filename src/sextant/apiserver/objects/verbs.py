@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
-from sextant.api._facades import gives_way, may_replace_facade
 from sextant.apimachinery import meta, status
 from sextant.apimachinery._semantic import respelled
 from sextant.apimachinery.field import FieldError
@@ -217,30 +216,11 @@ class GenericStore:
         else:
             objectmeta.check_no_version(obj)
             revision = await write_fenced(reservations, write)
-        if revision is None and may_replace_facade(obj):
-            insert = partial(write_fenced, reservations, write)
-            revision = await self._replace_facade(key, obj, insert, dry_run=options.dry_run)
         if revision is None:
             raise await self._already_exists(key, meta.name(obj))
         if revision:
             obj["metadata"]["resourceVersion"] = str(revision)
         return self.view.as_read(obj, self.kind.storage_version)
-
-    async def _replace_facade(self, key: bytes, new: JSONObject, insert: _Transaction, *, dry_run: bool) -> int | None:
-        """Insert ``new`` in place of a Compose service's facade. Return None if another object has the name.
-
-        The facade's controller may delete the facade, or make it again, between any two steps.
-        """
-        for _ in range(_WRITE_ATTEMPTS):
-            if (found := await self.kind.objects.get(key)) is not None:
-                stored = orjson.loads(found.value)
-                if not gives_way(stored, new):
-                    return None
-                await self._remove(found, stored, dry_run=dry_run)
-            revision = 0 if dry_run else await insert()
-            if revision is not None:
-                return revision
-        return None
 
     async def _already_exists(self, key: bytes, name: str) -> status.StatusError:
         error = status.already_exists(self.rules.group_resource, name)

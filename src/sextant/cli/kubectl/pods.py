@@ -3,7 +3,6 @@
 from sextant.api._containers import state_of
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery.labels import selector_from_label_selector, selector_from_set
-from sextant.cli.kubectl._named_objects import named_object
 from sextant.cli.kubectl._other_projects import warn_of_other_projects
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import resolve
@@ -37,7 +36,7 @@ async def _named_pods(session: Session, word: str) -> list[JSONObject]:
     target = (await resolve(session, [word]))[0]
     if target.type == PODS:
         return [await session.client.get(PODS, target.names[0], session.namespace)]
-    owner = await named_object(session, target.type, target.names[0])
+    owner = await session.client.get(target.type, target.names[0], session.namespace)
     pods = await pods_of(session, _selector_of(owner, word))
     if not pods:
         await warn_of_other_projects(session, target.type.kind, [owner])  # its stored logs may be shown

@@ -21,17 +21,15 @@ from sextant._diagnosis.report import (
 from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.sockets import application_sockets
 from sextant._diagnosis.urls import URL
-from sextant.api._containers import FACADE_LABEL, is_facade
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.cli._conventions.formats import DOCUMENT_FORMATS, print_document
 from sextant.cli._linux_only import is_linux
-from sextant.cli.kubectl._named_objects import named_object
 from sextant.cli.kubectl._why_leftovers import with_leftovers
 from sextant.cli.kubectl._why_not_up import obstacles, read_files
 from sextant.cli.kubectl._why_targets import implied_project, named_target
 from sextant.cli.kubectl.session import Session
 from sextant.cli.local_cluster import running_settings
-from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
+from sextant.client.resources import NAMESPACES, PODS
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import ClusterSettings
@@ -168,12 +166,8 @@ async def _resolve(session: Session, request: WhyRequest) -> tuple[ObjectRef | s
         if not name or "/" in name:
             raise click.UsageError(f"{request.target!r} is neither TYPE/NAME nor a URL such as http://HOST/PATH")
         resource = (await session.discovery.resource_for(kind)).type
-        obj = await named_object(session, resource, name)
+        await session.client.get(resource, name, session.namespace)  # raises if there is no such object
         ref = ObjectRef(resource.kind, session.namespace if resource.namespaced else "", name, resource.group)
-        if is_facade(obj):
-            ref = ObjectRef("Service", session.namespace, obj["metadata"]["labels"][FACADE_LABEL])
-        elif resource == DEPLOYMENTS and obj["kind"] == "Service":
-            ref = ObjectRef.of(obj)
         return ref, "" if request.all_namespaces else name if resource.kind == "Namespace" else ref.namespace
     namespace = session.namespace if session.is_namespace_given and not request.all_namespaces else ""
     if request.target and (named := re.search(r"\.([^.]+)\.svc(\.|$)", URL.parse(request.target).host)):

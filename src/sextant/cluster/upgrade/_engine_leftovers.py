@@ -1,7 +1,7 @@
 """Deals with what an earlier release would misunderstand of Docker's engine, before the cluster goes back to it.
 
 0.3.0 has no engine. It would leave the containers running unseen, delete their changed files, and start a second copy
-of each Compose service on the same data. 0.4.0 would take the facades of Compose services for the user's own objects.
+of each Compose service on the same data.
 """
 
 import asyncio
@@ -12,14 +12,10 @@ import msgspec
 
 from sextant._docker.access import call_engine
 from sextant._docker.container import Container
-from sextant.client._facades import withhold_facades
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision._upgrade_journal import Build
-from sextant.foundation._reporting import report_progress, report_warning
+from sextant.foundation._reporting import report_progress
 from sextant.foundation.errors import SextantError, one_sentence
-from sextant.wire.http.messages import TransportError
 
 _FIRST_RELEASE_WITH_ENGINE = (0, 4)
 _ANSWER_SECONDS = 10.0
@@ -74,26 +70,3 @@ def stop_containers(layout: Layout) -> None:
         asyncio.run(stop_all([one for one in _recorded_containers(layout) if one.state.is_running]))
     except (SextantError, TimeoutError) as error:
         raise SextantError(f"containers may still run, so start no Compose project: {one_sentence(error)}") from error
-
-
-def warn_of_facades(layout: Layout) -> None:
-    """Say that the facades stay, as a stopped cluster's objects cannot be deleted."""
-    if any((layout.runtime / "docker/containers").glob("*")):
-        report_warning("0.4.0 shows a Compose service's facades as paused workloads, until its 'compose down'")
-
-
-def remove_facades(layout: Layout) -> None:
-    """Delete the facades just before the control plane stops. They start no pods, so a failure is only reported."""
-
-    async def withhold() -> None:
-        async with (
-            connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-upgrade") as client,
-            asyncio.timeout(_ANSWER_SECONDS),
-        ):
-            await withhold_facades(client)
-
-    try:
-        if any((layout.runtime / "docker/containers").glob("*")):
-            asyncio.run(withhold())
-    except (SextantError, TransportError, OSError) as error:
-        report_progress(f"warning: Compose's facades stay until 'compose down': {one_sentence(error)}")

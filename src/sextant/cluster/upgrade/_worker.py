@@ -21,7 +21,6 @@ from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.supervision.running_code import running_fingerprint
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.upgrade import checks
-from sextant.cluster.upgrade._engine_leftovers import remove_facades
 from sextant.cluster.upgrade._restart import adopt_settings, stop_systems
 from sextant.cluster.upgrade.launchers import Detached, Launcher, SystemdUnit
 from sextant.foundation._reporting import Reporter, report_progress, reporting_to
@@ -40,8 +39,6 @@ class Machine:
     def switch(self, journal: Journal) -> None:
         """Stop the systems, and have the supervisor become the wanted build. One that cannot do that is stopped."""
         make_room(self._layout)
-        if journal.wanted.fingerprint != journal.plan.installed and supervisor_pid(self._layout) is not None:
-            remove_facades(self._layout)
         if not journal.plan.old.python or supervisor_pid(self._layout) is None:
             self._stop(journal)
             return

@@ -106,7 +106,6 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         with _upgrade_worker.without_worker(layout):
             _upgrade_journal.record(layout, Plan(journal.wanted, earlier, own, earlier), Phase.DONE)
         prepare_firewall_for(layout, earlier)
-        _engine_leftovers.warn_of_facades(layout)
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)
@@ -174,7 +173,6 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
                 stack.enter_context(standby_dns(layout, settings))
         if pid is not None:
             _stop_containers(layout, earlier)
-            _engine_leftovers.remove_facades(layout)
         stop_systems(layout)
         prepare_firewall_for(layout, earlier)
         if _upgrade_journal.is_under_way(layout):

@@ -4,7 +4,6 @@ import { pathOf } from "./kinds.js";
 import { revisionsOf } from "./pods.js";
 import { containerPageOf } from "./projects.js";
 import { navigate } from "./router.js";
-import { isFacade } from "./status.js";
 import { button, element, fill, problem, quiet, row } from "./ui/dom.js";
 import { ago } from "./ui/format.js";
 
@@ -49,9 +48,7 @@ export async function actions(kind, current, signal) {
   const [path, title] = [pathOf(kind, namespace, name), `${kind.kind} ${name}`];
   const allows = (verb, subresource = "") =>
     may({ verb, group: kind.group, resource: kind.plural, subresource, namespace, name });
-  const isEditable = !isFacade(current());
-  const rollsOut =
-    isEditable && kind.group === "apps" && ["Deployment", "StatefulSet", "DaemonSet"].includes(kind.kind);
+  const rollsOut = kind.group === "apps" && ["Deployment", "StatefulSet", "DaemonSet"].includes(kind.kind);
 
   function scale() {
     const field = element("input", {
@@ -106,7 +103,7 @@ export async function actions(kind, current, signal) {
   }
 
   const [scales, patches, deletes] = await Promise.all([
-    isEditable && kind.subresources.includes("scale") && allows("patch", "scale"),
+    kind.subresources.includes("scale") && allows("patch", "scale"),
     rollsOut && allows("patch"),
     !containerPageOf(current()) && allows("delete"),
   ]);

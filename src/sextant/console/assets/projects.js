@@ -19,7 +19,7 @@ export const containerRows = ({ projects, containers }) => [
 export const containerPage = (...names) =>
   `/${names.length > 2 ? "projects" : "containers"}/${names.map(encodeURIComponent).join("/")}`;
 
-/** The page of the container that an object only stands for: as the pod of a run, a Service or a facade. */
+/** The page of the container that an object only stands for: as the pod of a run, or a Service. */
 export function containerPageOf({ kind, metadata, spec }) {
   const { namespace, name, labels = {}, annotations = {} } = metadata;
   if (kind === "Pod" && spec.schedulerName === "sextant-docker" && labels["sextant.dev/docker-container"]) {
@@ -33,9 +33,7 @@ export function containerPageOf({ kind, metadata, spec }) {
   ) {
     return containerPage(namespace, projectOf({ metadata }), name);
   }
-  const project = (spec?.selector?.matchLabels ?? spec?.selector)?.["sextant.dev/project"];
-  const service = labels["sextant.dev/facade-of"];
-  return service && project ? containerPage(namespace, project, service) : undefined;
+  return undefined;
 }
 
 /** The objects of the `chosen` project, or all. @param {any[]} objects */

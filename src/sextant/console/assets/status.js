@@ -75,9 +75,6 @@ export function selfTestStatus({ status }) {
   return test?.status === "False" && !isSimulated ? "Services fail" : "";
 }
 
-/** Whether an object only describes the containers of a Compose service, and so is no workload. */
-export const isFacade = (object) => "sextant.dev/facade-of" in (object.metadata.labels ?? {});
-
 /** @param {string} kind */
 export function objectStatus(kind, object) {
   const { metadata, status } = object;

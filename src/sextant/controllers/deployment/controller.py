@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from sextant.api._containers import is_facade
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import annotations, controller_of
 from sextant.apimachinery.status import StatusError, suppress_status
@@ -69,7 +68,7 @@ class DeploymentController:
 
     async def sync(self, key: str) -> Result | None:
         deployment = self._deployments.get(key)
-        if deployment is None or is_facade(deployment):
+        if deployment is None:
             return None
         selector = selector_from_label_selector(deployment["spec"].get("selector"))
         owned = await self._ref_manager.claim(deployment, selector, candidates(self._sets, deployment, selector))

@@ -43,8 +43,6 @@ KINDS: Final[Mapping[ResourceType, Callable[[JSONObject], Iterable[Point]]]] = {
     resources.PERSISTENTVOLUMECLAIMS: infrastructure.claim,
     resources.STORAGECLASSES: infrastructure.storage_class,
 }
-_FACADE_LABEL = "sextant.dev/facade-of"
-"""Marks what only describes a Compose service's containers. A stopped one would raise the alerts of a Deployment."""
 
 
 class StateExporter:
@@ -97,7 +95,6 @@ class _Renderer:
             id(obj): self._rendered.get(id(obj)) or (obj, _lines_by_family(resource, obj))
             for resource, members in objects.items()
             for obj in members
-            if _FACADE_LABEL not in (obj["metadata"].get("labels") or ())
         }
         families: dict[str, list[str]] = defaultdict(list)
         for _, own in rendered.values():

@@ -1,7 +1,6 @@
 """The headless Service, the NetworkPolicy and a copy of the definition of each service that has containers.
 
 Containers need none. They let pods find and reach the containers, and tell ``why`` and the console of the service.
-The control plane derives the service's facades from them; see ``api._facades``.
 """
 
 import asyncio
@@ -10,7 +9,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-import msgspec
 import orjson
 
 from sextant._compose.cluster.session import Session
@@ -21,14 +19,12 @@ from sextant._project.containers.protections import network_labels, shared_keys
 from sextant._project.deploying.networks import join_networks, leave_other_networks
 from sextant._project.deploying.ownership import Owner
 from sextant._project.workloads.isolation import network_policies
-from sextant.api import _facades, _projects
-from sextant.api._containers import DROPPED_ANNOTATION, FACADE_LABEL, is_facade
+from sextant.api import _projects
+from sextant.api._containers import DROPPED_ANNOTATION
 from sextant.api._projects import FIELD_MANAGER, PROJECT_LABEL, resource_name
 from sextant.api.docker_annotations import DNS_ALIASES, OWN_NETWORK
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
-from sextant.client._facades import FACADE_TYPES, delete_facades
-from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS, NETWORKPOLICIES, SERVICES, ResourceType
 from sextant.client.rest import Selection
 from sextant.foundation.jsonio import JSONObject
@@ -73,15 +69,6 @@ async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids:
         service = await apply(SERVICES, _headless_service(plan))
         await apply(CONFIGMAPS, _definition(plan, image_ids[plan.key], service))
     await leave_other_networks(client, project, namespace, networks)
-    for plan in plans:
-        await _warn_of_taken_names(session, plan)
-
-
-async def _warn_of_taken_names(session: Session, plan: "ServicePlan") -> None:
-    for kind, name in _outline(plan).names(resource_name(plan.key)):
-        live = await find(session.client, FACADE_TYPES[kind], name, session.place[1])
-        if live and not is_facade(live):
-            session.output.warn(f"service {plan.key}: {kind.lower()}/{name} is another object, not its containers")
 
 
 def withdraw(project: Project) -> None:
@@ -96,8 +83,6 @@ async def _withdraw_others(session: Session, kept: set[str]) -> None:
     services = (await session.client.list(SERVICES, namespace, selection=selection))["items"] or ()
     unused = [one for one in services if DROPPED_ANNOTATION in meta.annotations(one) and meta.name(one) not in kept]
     await asyncio.gather(*(_delete(session, SERVICES, one) for one in unused))
-    if unused:  # the garbage collector would be too late for the workloads that may come next
-        await delete_facades(session.client, namespace, f"{FACADE_LABEL} in ({','.join(map(meta.name, unused))})")
     if not kept:
         await session.client.delete_collection(NETWORKPOLICIES, namespace, selection=selection)
 
@@ -144,14 +129,6 @@ def _definition(plan: "ServicePlan", image_id: str, service: JSONObject) -> JSON
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
-def _outline(plan: "ServicePlan") -> _facades.Outline:
-    dependencies = (plan.definition.dependencies(key).get(plan.key, {}) for key in plan.definition.services)
-    is_awaited = any(dependency.get("condition") == _facades.COMPLETED for dependency in dependencies)
-    mode = (plan.entry.get("deploy") or {}).get("mode", "")
-    ports = _facades.published_ports(plan.entry.get("ports", ()))
-    return _facades.Outline(plan.definition.image(plan.key), is_awaited or mode.endswith("-job"), ports)
-
-
 def _annotations(plan: "ServicePlan") -> dict[str, str]:
     needs = {resource_name(key): entry for key, entry in plan.definition.dependencies(plan.key).items()}
     hosts = [plan.key, plan.entry.get("container_name"), plan.entry.get("hostname")]
@@ -167,6 +144,5 @@ def _annotations(plan: "ServicePlan") -> dict[str, str]:
         _projects.COMPOSE_PROJECT_ANNOTATION: plan.definition.name,
         _projects.DEPENDS_ON_ANNOTATION: ",".join(f"{name}={entry['condition']}" for name, entry in needs.items()),
         _projects.EXACT_ANNOTATION: "true",
-        _facades.OUTLINE_ANNOTATION: msgspec.json.encode(_outline(plan)).decode(),
         DROPPED_ANNOTATION: orjson.dumps([one._asdict() for one in plan.dropped]).decode(),
     }

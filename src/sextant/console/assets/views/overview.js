@@ -8,7 +8,7 @@ import { failedRequests } from "../failures.js";
 import { problems } from "../findings.js";
 import { linkTo, pageOfReference, pathTo } from "../kinds.js";
 import { containerRows, inProject, projectChoice, projectOf, projectsOf } from "../projects.js";
-import { isFacade, isHealthy, objectStatus, onHealth, replicas, rowStatus, workloadStatus } from "../status.js";
+import { isHealthy, objectStatus, onHealth, replicas, rowStatus, workloadStatus } from "../status.js";
 import { Chart, fromMatrix, grid } from "../ui/chart.js";
 import {
   card,
@@ -52,8 +52,7 @@ function workloads(namespace, project, signal) {
     value(replicas(object).join("/")),
   ];
   function update() {
-    const objects = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
-    const listed = objects.filter((one) => !isFacade(one));
+    const listed = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
     const all = inProject(listed, project);
     hasProjects = listed.some(projectOf);
     refill(filter, projectChoice(listed.map(projectOf), project));
