@@ -2,7 +2,6 @@
 
 import json
 import os
-import signal
 import sys
 import tarfile
 from concurrent.futures import ThreadPoolExecutor
@@ -21,13 +20,6 @@ from tests.support.clusters import IMAGE, needs_node, network_namespace, until
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("compose-convergence"), pytest.mark.timeout(900)]
 
 
-def dev(compose, flags, *variables, code=0):
-    command = ["dev" if word == "compose" else word for word in compose.command(flags, *variables)]
-    done = compose.cluster.run(command, timeout=240)
-    assert done.code == code, done.err
-    return done
-
-
 def engine_of(compose):
     return Engine(Layout(compose.cluster.data_dir).docker_socket)
 
@@ -41,13 +33,12 @@ def objects(compose, kind):
 
 
 @needs_buildah
-@pytest.mark.parametrize("release", ["fourth", "fifth"])
-def test_a_released_project_keeps_its_data_and_ports_in_both_forms(compose, release_tree, release):
+def test_the_last_releases_workloads_keep_their_data_and_ports_in_both_forms(compose, last_release):
     (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\nVOLUME /v/image\n")
     mounts = ["db_data:/v/named", "/v/anonymous", "./files:/v/bound"]
     db = service("exec httpd -f -h /v/named", build=".", volumes=mounts, ports=["5093:80", "93:80"], user="0")
     compose.define(top={"volumes": {"db_data": {}}}, my_db=db)
-    released = f"PYTHONPATH={release_tree(release) / 'src'}"
+    released = f"PYTHONPATH={last_release / 'src'}"
     write = "exec my_db sh -c 'for folder in /v/*; do echo kept >$folder/index.html; done'"
     everything = ["anonymous", "bound", "image", "named"]
 
@@ -56,24 +47,19 @@ def test_a_released_project_keeps_its_data_and_ports_in_both_forms(compose, rele
         until(lambda: (compose.ask(5093), compose.ask(8093)) == ("kept", "kept"), 60)
         assert bool(objects(compose, "deployments")) == has_workloads
 
-    if release == "fourth":
-        dev(compose, "--once", released)
-    else:
-        compose("up -d", released)
+    compose("up -d", released, "SEXTANT_COMPOSE_KUBERNETES=1")
     compose(write)
-    assert "'down', then 'up', moves it" in compose("up -d").err
     check(everything, has_workloads=True)
-    compose("down -t0")
     compose("up -d")
     check(everything, has_workloads=False)
     compose(write)
-    dev(compose, "--once")
+    compose.dev("--once")
     check(everything, has_workloads=True)
     for _ in range(2):
         compose("down -t0")
         compose("up -d")
     check(everything, has_workloads=False)
-    dev(compose, "--delete --volumes --yes")
+    compose.dev("--delete --volumes --yes")
     until(lambda: not objects(compose, "pods,services,persistentvolumeclaims"), 60)
 
 
@@ -87,7 +73,7 @@ def test_a_failed_build_or_a_refused_setting_stops_nothing(compose):
     assert "Cannot mkdir" in compose("up -d --remove-orphans", code=1).err
     compose.define(db=db, web=service(build={"dockerfile_inline": f"FROM {IMAGE}\nRUN false"}))
     compose("up -d --remove-orphans", code=1)
-    dev(compose, "--once", code=1)
+    compose.dev("--once", code=1)
     assert compose("ps -q").lines == compose("ps -aq").lines == before
 
 
@@ -223,14 +209,15 @@ def test_hooks_run_around_starts_and_stops_and_get_no_privileges_later(compose):
     assert "web hook exited with status 1" in compose("start", code=1).err
 
 
-def test_a_project_joins_the_network_of_workloads_as_workloads(compose):
+def test_a_project_on_the_network_of_workloads_is_left_to_dev(compose):
     guest = Compose(compose.cluster, compose.folder.with_name(f"guest{compose.name}"))
     guest.define(top={"networks": {"default": {"external": True, "name": f"{compose.name}_default"}}}, app=service())
-    assert "it is created" in guest("up -d").err
-    assert "_default Removed" in guest("down").err
-    compose.define(top={"x-sextant": {"kubernetes": True}}, db=service())
+    assert "could not be found" in guest("up -d", code=1).err
+    compose.define(db=service())
+    compose.dev()
+    assert f"a network with {compose.name}, which runs as workloads\n'sextant dev'" in guest("up -d", code=1).err
     compose("up -d")
-    assert f"like {compose.name} on its network" in guest("up -d").err
+    guest("up -d")
     guest("down")
 
 
@@ -256,16 +243,12 @@ def test_an_edited_hook_does_not_run_with_its_containers_approval(compose):
     assert [name[:8] for name in compose("exec web ls /tmp").lines] == ["approved"] * 2
 
 
-def test_watch_runs_pre_stop_and_keeps_the_other_services_running(compose):
-    compose.define(web=service(), db=service(volumes=[".:/out"], pre_stop=[{"command": "touch /out/saved"}]))
+def test_dev_runs_the_pre_stop_of_the_containers_that_it_replaces(compose):
+    compose.define(db=service(volumes=[".:/out"], pre_stop=[{"command": "touch /out/saved"}]))
     compose("up -d")
-    assert "moves it to Kubernetes" in compose("up -d", "SEXTANT_COMPOSE_KUBERNETES=1").err
-    compose.has_workloads = True
-    with compose.beside("watch web", until_it_prints="Watch enabled") as (process, _):
-        assert (compose.folder / "saved").exists()
-        assert compose.states() == {"db": "running", "web": "running"}
-        process.send_signal(signal.SIGINT)
-        process.wait(120)
+    compose.define("plain.yaml", db=service())
+    compose.dev("--once -f plain.yaml")
+    assert (compose.folder / "saved").exists()
 
 
 def test_dev_sets_aside_the_files_outside_volumes_or_keeps_the_containers(compose):
@@ -279,10 +262,10 @@ def test_dev_sets_aside_the_files_outside_volumes_or_keeps_the_containers(compos
     folder = compose.cluster.data_dir / "set-aside" / f"{namespace}.{compose.name}"
     folder.parent.mkdir(exist_ok=True)
     folder.touch()
-    assert "cannot be set aside" in dev(compose, "--once", code=1).err
+    assert "cannot be set aside" in compose.dev("--once", code=1).err
     assert (compose.states(), objects(compose, "deployments")) == ({"db": "exited", "idle": "exited"}, [])
     folder.unlink()
-    printed = dev(compose, "--once").err
+    printed = compose.dev("--once").err
     [path] = folder.iterdir()
     assert str(path) in printed
     with tarfile.open(path) as archive:
@@ -305,15 +288,16 @@ def test_down_deletes_the_anonymous_volume_of_a_one_off_only_with_v(compose):
         assert (name in names()) == is_kept
 
 
-def test_large_secrets_run_as_workloads(compose):
+def test_large_secrets_are_left_to_dev(compose):
     secrets = [{"source": "key", "target": name, "mode": "0440"} for name in "ab"]
     compose.define(top={"secrets": {"key": {"file": "key"}}}, web=service(secrets=secrets))
     (compose.folder / "key").write_text("x" * 350_000)
     assert "workloads" not in compose("up -d").err
     (compose.folder / "key").write_text("x" * 400_000)
-    assert "'down', then 'up'" in compose("up -d", code=1).err
-    compose("down")
-    assert "workloads, as the secrets and configs of web" in compose("up -d").err
+    refusal = "the secrets and configs of web exceed what a container can hold\n'sextant dev'"
+    assert refusal in compose("up -d", code=1).err
+    compose.dev()
+    assert refusal in compose("up -d", code=1).err
     assert compose("exec web wc -c /run/secrets/b").out.split()[0] == "400000"
 
 
@@ -327,7 +311,7 @@ OTHER_NODE = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator":
         {"local": {"path": "/absent"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [OTHER_NODE]}}},
     ],
 )
-def test_a_claim_that_is_no_folder_of_the_node_gets_workloads(compose, source):
+def test_a_claim_that_is_no_folder_of_the_node_is_left_to_dev(compose, source):
     size, common = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
     specs = {
         "PersistentVolume": {"capacity": size, **source},
@@ -337,8 +321,7 @@ def test_a_claim_that_is_no_folder_of_the_node_gets_workloads(compose, source):
         obj = {"apiVersion": "v1", "kind": kind, "metadata": {"name": compose.name}, "spec": common | spec}
         assert compose.cluster.run([sys.executable, "-m", "sextant", "apply", "-f-"], stdin=json.dumps(obj)).code == 0
     compose.define(top={"volumes": {"data": {"name": compose.name, "external": True}}}, db=service(volumes=["data:/v"]))
-    assert f"workloads, as the claim {compose.name}" in compose("create").err
-    assert objects(compose, "deployments")
+    assert f"the claim {compose.name} is no folder of this node\n'sextant dev'" in compose("create", code=1).err
 
 
 def test_a_service_follows_its_claim_to_another_node(tmp_path):
@@ -352,7 +335,7 @@ def test_a_service_follows_its_claim_to_another_node(tmp_path):
         until(lambda: listed(compose, "pvc", "--field-selector=metadata.name=far")[0]["spec"].get("volumeName"), 60)
         top = {"volumes": {"far": {"external": True}}}
         compose.define(top=top, db=service(volumes=["far:/v", ".:/src"]))
-        assert "far is on another node, but it uses a path" in compose("up -d", code=1).err
+        assert "far is on another node, but it uses a path" in compose.dev(code=1).err
         db = service("echo far >/v/index.html; exec httpd -f -h /v", volumes=["far:/v"])
         compose.define(top=top, db=db, web=service(volumes=[".:/src"]))
 
@@ -360,12 +343,12 @@ def test_a_service_follows_its_claim_to_another_node(tmp_path):
             pods = (pod for pod in objects(compose, "pods") if "deletionTimestamp" not in pod["metadata"])
             return {pod["spec"]["containers"][0]["name"]: pod["spec"].get("nodeName") for pod in pods}
 
-        compose("up -d")
+        compose.dev()
         assert nodes() == {"db": second, "web": first}
         until(lambda: compose("exec web sh -c 'wget -qO- db; true'").out == "far\n", 60)
         assert compose("exec db ls /v").lines == ["index.html"]
         assert "the claim far is on another" in compose("run --rm db true", code=1).err
-        dev(compose, "--once")
+        assert "far is no folder of this node" in compose("up -d", code=1).err
         assert nodes() == {"db": second, "web": first}
         compose("down -t0")
 
@@ -378,28 +361,27 @@ def test_both_forms_mount_the_volume_of_a_docker_client(compose, is_external):
     assert f"{name} of a Docker client" in compose("up -d", code=1).err
     assert f"{name} of a Docker client" in compose("--yes up -d").err
     compose("exec db touch /v/container")
-    assert f"{name} of a Docker client" in dev(compose, "--once", code=1).err
-    dev(compose, "--once --yes")
+    assert f"{name} of a Docker client" in compose.dev("--once", code=1).err
+    compose.dev("--once --yes")
     compose("exec db touch /v/workload")
     with pytest.raises(EngineError, match="volume is in use"):
         engine.delete(f"/volumes/{name}")
-    dev(compose, "--delete --volumes --yes")
+    compose.dev("--delete --volumes --yes")
     assert compose("--yes run --rm db ls /v").lines == ["container", "workload"]
     compose("down -v")
     until(lambda: not objects(compose, "pods"), 60)
     engine.delete(f"/volumes/{name}")
     engine.post("/volumes/create", body={"Name": name})
     until(lambda: not listed(compose, "pvc", "-A", f"--field-selector=metadata.name={compose.name}-made"), 60)
-    dev(compose, "--once --yes")
+    compose.dev("--once --yes")
     assert compose("exec db ls /v").lines == []
 
 
 def test_another_projects_volume_needs_an_approval_under_any_name(compose, tmp_path):
     other = Compose(compose.cluster, tmp_path / f"{compose.name}b")
     other.define(top={"volumes": {"data": {}}}, owner=service(volumes=["data:/v"]))
-    for has_workloads in (True, False):  # the engine has no volume of the first form
-        other.has_workloads = has_workloads
-        other("create")
+    for form in ("workloads", "containers"):  # the engine has no volume of the first form
+        other.start(form)
         for name in (f"{other.name}_data", f"{other.name}-data"):
             compose.define(top={"volumes": {name: {"external": True}}}, db=service(volumes=[f"{name}:/v"]))
             assert f"{name} of {other.name}" in compose("create", code=1).err

@@ -10,7 +10,7 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.runtime.image.snapshots import KEPT_PREFIX, read_snapshots
 from tests.e2e.test_e2e_compose_meaning import Folder, cluster  # noqa: F401 - a fixture
-from tests.e2e.test_e2e_compose_verbs import Compose, form, service  # noqa: F401 - a fixture
+from tests.e2e.test_e2e_compose_verbs import Compose, service
 from tests.e2e.test_e2e_dev_compose import FLAGS
 from tests.e2e.test_e2e_rootless import machine  # noqa: F401 - a fixture
 from tests.support.clusters import Kubectl, Lines, needs_node, until
@@ -39,8 +39,8 @@ def kept_layers(cluster):  # noqa: F811
     return [key for key in snapshots if key.startswith(KEPT_PREFIX)]
 
 
-def test_a_container_keeps_its_files_until_it_is_recreated(cluster, form):  # noqa: F811
-    compose = Compose(cluster, cluster.root / f"kept-{form}")
+def test_a_container_keeps_its_files_until_it_is_recreated(cluster):  # noqa: F811
+    compose = Compose(cluster, cluster.root / "kept")
     script = "printf x >>/runs; printf x >>/v/runs; [ -e /crashed ] || { touch /crashed; exit 1; }; exec sleep inf"
     compose.define(web=service(script, restart="always", volumes=["/v"]))
     earlier = set(cluster.data_dir.glob("**/runs"))
@@ -98,7 +98,6 @@ def test_an_applications_rows_and_synced_edits_outlast_its_containers(cluster): 
     assert "rolled back" in project.dev("--once", *flags).err
     answers("v2 abcd")
     project.ask(f"{url}/add/e")
-    project.sextant("compose", "stop")
     (project.folder / "main.py").write_text(NOTES.replace("v1", "v3"))
     project.once(*flags)
     assert project.ask(f"{url}/add/f") == "v3 abcdef"
@@ -108,14 +107,14 @@ def test_an_applications_rows_and_synced_edits_outlast_its_containers(cluster): 
     assert not list(project.folder.glob("*.from-container"))
 
 
-def test_a_job_begins_with_the_files_of_its_last_run(cluster, form):  # noqa: F811
-    compose = Compose(cluster, cluster.root / f"rerun-{form}")
+def test_a_job_begins_with_the_files_of_its_last_run(cluster):  # noqa: F811
+    compose = Compose(cluster, cluster.root / "rerun")
     script = "printf x >>/runs; printf x >>/v/runs; echo runs=$$(cat /runs),$$(cat /v/runs)."
     compose.define(job=service(script, volumes=["/v"], deploy={"mode": "replicated-job", "replicas": 2}))
     for line, runs in (("up -d", "x"), ("start", "xx"), ("up -d", "xxx"), ("up -d --force-recreate", "x")):
         compose(line)
         until(lambda: compose.states() == {"job": "exited", "job-2": "exited"}, 90)
-        in_volume = "xxxx" if form == "containers" and "recreate" in line else runs  # inherited, as in Docker
+        in_volume = "xxxx" if "recreate" in line else runs  # inherited, as in Docker
         assert compose("logs").out.count(f"runs={runs},{in_volume}.") == 2
     assert "runs=x,x." in compose("run --rm job").out
     compose("down")
@@ -183,9 +182,8 @@ def test_files_outlast_disk_pressure_and_deletions_that_nothing_watches(cluster)
     kubectl.ok("delete pod -l app.kubernetes.io/name=unwatched")
     answers("v1 a")
     project.ask(f"{url}/add/b")
-    compose.has_workloads = True
     compose.define(web=service(restart="always"))
-    compose("up -d")
+    compose.dev()
     compose("exec web touch /written")
     try:
         restart("evictionHard: {imagefs.available: 1Pi}")

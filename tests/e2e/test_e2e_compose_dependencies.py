@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.e2e.test_e2e_compose_meaning import Folder
-from tests.e2e.test_e2e_compose_verbs import UNHEALTHY, Compose, after, cluster, compose, form, service  # noqa: F401
+from tests.e2e.test_e2e_compose_verbs import UNHEALTHY, Compose, after, cluster, compose, service  # noqa: F401
 from tests.e2e.test_e2e_dev import needs_buildah
 from tests.support.clusters import IMAGE, needs_node, until
 
@@ -28,8 +28,8 @@ def with_dev(cluster, name):
     return Compose(cluster, cluster.root / name), Folder(cluster, name, {})
 
 
-def test_a_service_is_created_until_it_is_started(cluster, form):
-    compose, folder = with_dev(cluster, f"waiting-{form}")
+def test_a_service_is_created_until_it_is_started(cluster):
+    compose, folder = with_dev(cluster, "waiting")
     check = UNHEALTHY | {"test": ["CMD", "test", "-e", "/tmp/well"]}
     job = service("true", depends_on=after("db", "healthy"))
     web = service(depends_on=after("job", "completed_successfully"))
@@ -49,7 +49,7 @@ def test_a_service_is_created_until_it_is_started(cluster, form):
     compose("down -t0")
 
 
-def test_an_update_restarts_the_dependents_that_ask_for_it(compose, form):
+def test_an_update_restarts_the_dependents_that_ask_for_it(compose):
     web = service("echo ran; exec sleep inf", depends_on=after("db", "started", restart=True))
     quiet = service("echo ran; exec sleep inf", depends_on=["db"], attach=False)
     compose.define(db=service(environment=["X"]), web=web, quiet=quiet)
@@ -70,7 +70,7 @@ def test_dev_does_without_an_optional_dependency_and_restarts_dependents(cluster
     compose("down -t0")
 
 
-def test_a_stopped_service_holds_no_port(compose, other, form):
+def test_a_stopped_service_holds_no_port(compose, other):
     compose.define(web=server("first", ports=["5091:80"]))
     other.define(site=server("second", ports=["5091:80"]))
     compose("up -d")
@@ -117,14 +117,14 @@ def test_under_dev_a_service_is_confined_runs_once_and_needs_its_external_resour
     assert (compose.states()["seed"], folder.lines("rows")) == ("exited", ["Seccomp:", "2"])
     compose.define(db=service())
     assert folder.dev("--once").code == 0
-    compose("kill db")
+    compose("exec -d db kill 1")
     until(lambda: compose.states() == {"db": "exited"}, 60)
     again = folder.dev("--once")
     assert (again.code, compose.states()) == (0, {"db": "running"}), again.err
     assert "deleted deployment/db" in folder.dev("--delete").err
 
 
-def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose, other, form):
+def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose, other):
     compose.define(top={"volumes": {"data": {}}}, web=server("first", volumes=["data:/data"]), db=server("db"))
     top = {
         "volumes": {"data": {"external": True, "name": f"{compose.name}_data"}},
@@ -146,12 +146,10 @@ def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose,
     assert "not found" in other("up -d", code=1).err
 
 
-def test_cp_reaches_the_files_and_volumes_of_a_stopped_container(compose, form):
+def test_cp_reaches_the_files_and_volumes_of_a_stopped_container(compose):
     script = "echo report >/tmp/report; cat /data/seed /tmp/report.in /data/report"
     compose.define(suite=service(script, volumes=["/data"]))
     compose("create")
-    if form == "workloads":
-        assert "has never run" in compose("cp compose.yaml suite:/tmp", code=1).err
     compose("cp suite:/etc/passwd .")
     assert "root" in (compose.folder / "passwd").read_text()
     (compose.folder / "seed").write_text("seeded\n")
@@ -163,8 +161,16 @@ def test_cp_reaches_the_files_and_volumes_of_a_stopped_container(compose, form):
     assert compose("up").lines.count("suite-1  | report") == 2
 
 
+def test_cp_reaches_the_files_of_a_workload_that_has_ended(compose):
+    compose.define(suite=service("echo report >/tmp/report"), db=service())
+    compose.dev()
+    until(lambda: compose.states()["suite"] == "exited", 60)
+    compose("cp suite:/tmp/report .")
+    assert (compose.folder / "report").read_text() == "report\n"
+
+
 @needs_buildah
-def test_a_build_starts_from_another_service_and_a_bare_variable_is_unset(compose, form):
+def test_a_build_starts_from_another_service_and_a_bare_variable_is_unset(compose):
     base = {"dockerfile_inline": f"FROM {IMAGE}\nENV KEPT=kept BARE=image"}
     build = {"dockerfile_inline": "FROM parent", "additional_contexts": {"parent": "service:base"}}
     compose.define(

@@ -151,8 +151,7 @@ networks: {{back: }}
     project.sextant("compose", "down")
 
 
-@pytest.mark.parametrize("form", ["containers", "workloads"])
-def test_compose_separates_networks_and_stops_and_starts_in_place(cluster, form):
+def test_compose_separates_networks_and_stops_and_starts_in_place(cluster):
     compose = f"""{BASE}\
 services:
   db:
@@ -172,12 +171,9 @@ services:
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
   front: {{<<: *base, command: [sleep, inf], restart: always}}
 networks: {{back: }}
-x-sextant: {{kubernetes: {form == "workloads"}}}
 """
-    project = Folder(cluster, form, {"compose.yaml": compose})
-    project.namespace = f"dev-{form}"
+    project = Folder(cluster, "containers", {"compose.yaml": compose})
     project.sextant("compose", "up", "-d")
-    assert bool(project.get("deployments")) == (form == "workloads")
     until(lambda: "Exited (3)" in project.sextant("compose", "ps", "-a", "api").out, 120)
     assert project.ask("http://localhost:5082") == "served"
     script = "timeout 2 wget -q -O- http://db || echo apart"
@@ -193,23 +189,24 @@ x-sextant: {{kubernetes: {form == "workloads"}}}
     project.sextant("compose", "down")
 
 
-def test_a_project_of_the_fourth_release_keeps_its_place_and_data(cluster, fourth_release):
+def test_a_project_of_the_last_release_keeps_its_place_and_data(cluster, last_release):
     if cluster.root.stat().st_uid:
-        fourth_release = shutil.copytree(fourth_release / "src", cluster.root / "release/src").parent
+        last_release = shutil.copytree(last_release / "src", cluster.root / "release/src").parent
     service = (
         f"{{image: {IMAGE}, init: true, command: [httpd, -f, -h, /data], volumes: ['data:/data'], ports: ['5083:80']}}"
     )
     files = {"compose.yaml": f"services: {{my_db: {service}}}\nvolumes: {{data: }}"}
     old, new = Folder(cluster, "old", files), Folder(cluster, "new", files)
-    done = old.dev("--once", env={"PYTHONPATH": str(fourth_release / "src")})
+    done = old.dev("--once", env={"PYTHONPATH": str(last_release / "src")})
     assert done.code == 0, done.err
     old.sextant("compose", "exec", "my_db", "sh", "-c", "echo kept >/data/index.html")
-    old.sextant("compose", "up", "-d")
     until(lambda: old.ask("http://localhost:5083") == "kept", 60)
-    assert new.once() == "http://localhost:8080"
+    assert new.once("--any-port") == "http://localhost:8080"
     warning = new.sextant("exec", "deploy/my-db", "--", "true").err
     assert f"belongs to the project old in {old.folder}, not to this folder's new, which -n dev-new selects" in warning
     assert old.ask(old.once()) == "kept"
+    old.sextant("compose", "up", "-d")
+    until(lambda: old.ask("http://localhost:5083") == "kept", 60)
     old.sextant("compose", "stop")
     assert old.ask(old.once()) == "kept"
     old.sextant("compose", "down")

@@ -190,50 +190,51 @@ def test_dev_gets_the_volume_of_a_project_that_docker_compose_has_taken_down(pro
     assert project.folders_with("docker") == []
 
 
-@pytest.mark.parametrize(("release", "ending"), [("", "stop"), ("fifth", "stop"), ("fifth", "down")])
-def test_docker_compose_gets_the_data_of_workloads(project, release_tree, release, ending):
-    variable = f"PYTHONPATH={release_tree(release) / 'src'}" if release else "SEXTANT_COMPOSE_KUBERNETES=1"
-    project("sextant", "up -d", variable)
+def stopped_workloads(project, last_release):
+    """Make workloads with the last release's ``compose``, write to their volumes, and stop them."""
+    variables = f"PYTHONPATH={last_release / 'src'}", "SEXTANT_COMPOSE_KUBERNETES=1"
+    project("sextant", "up -d", *variables)
     project.write("sextant")
-    project("sextant", f"{ending} -t0", variable)
+    project("sextant", "stop -t0", *variables)
+
+
+def test_docker_compose_gets_the_data_of_stopped_workloads(project, last_release):
+    stopped_workloads(project, last_release)
     project("docker", "up -d")
-    assert project.folders_with("docker") == (EVERYTHING if ending == "stop" else ["named"])
+    assert project.folders_with("docker") == EVERYTHING
     project("docker", "down")
 
 
-def test_no_command_ends_a_running_container_for_a_stopped_workload(project):
+def test_running_containers_are_the_project_beside_stopped_workloads(project, last_release):
     project.define(db=DATABASE, web=SLEEPER)
-    project("sextant", "up -d", "SEXTANT_COMPOSE_KUBERNETES=1")
-    project("sextant", "stop -t0")
+    stopped_workloads(project, last_release)
     project("docker", "up -d")
     for line in ("run --rm -T db true", "start db", "restart db"):
-        project("sextant", line)
+        assert "also has workloads" in project("sextant", line).err
         assert project.states() == {"db-1": "running", "web-1": "running"}
     project("sextant", "up -d db")
-    assert project.states() == {}
-    assert project("sextant", "ps --services --status running").lines == ["db", "web"]
+    assert project.states() == {"db-1": "running", "web-1": "running"}
+    assert (project("sextant", "ps").err, project.folders_with("sextant")) == ("", EVERYTHING)
 
 
-@pytest.mark.parametrize("first", ["docker", "sextant", "workloads"])
+@pytest.mark.parametrize("first", ["docker", "sextant", "dev"])
 def test_a_moved_folder_is_adopted_at_once(project, tmp_path, first):
-    variables = ["SEXTANT_COMPOSE_KUBERNETES=1"] if first == "workloads" else []
-    tool = "docker" if first == "docker" else "sextant"
-    project(tool, "up -d", *variables)
-    project.write(tool)
+    project(first, "--once" if first == "dev" else "up -d")
+    project.write("sextant")
     (tmp_path / "moved").mkdir()
     project.folder = project.folder.rename(tmp_path / "moved" / project.name)
     assert len(project("sextant", "ps -q").lines) == 1
-    project("sextant", "stop")
-    assert project("sextant", "ps -q").lines == []
+    if first != "dev":
+        project("sextant", "stop")
+        assert project("sextant", "ps -q").lines == []
     project("sextant", "up -d")
-    assert project.states() == ({} if variables else {"db-1": "running"})
+    assert project.states() == {"db-1": "running"}
     assert project.folders_with("sextant") == EVERYTHING
 
 
-@pytest.mark.parametrize("endings", [["down"], ["down", "down -v"]])
-def test_a_move_from_workloads_keeps_host_names_and_anonymous_volumes_once(project, fifth_release, endings):
-    project("sextant", "up -d", f"PYTHONPATH={fifth_release / 'src'}")
-    project.write("sextant")
+@pytest.mark.parametrize("endings", [[], ["down"], ["down", "down -v"]])
+def test_a_move_from_workloads_keeps_host_names_and_anonymous_volumes_once(project, last_release, endings):
+    stopped_workloads(project, last_release)
     for line in endings:
         project("sextant", f"{line} -t0")
     for folders in (EVERYTHING, ["named"]):

@@ -37,8 +37,6 @@ def after(name, condition, **keys):
 
 
 class Compose:
-    has_workloads = False
-
     def __init__(self, cluster, folder):
         self.cluster, self.folder, self.name = cluster, folder, folder.name
         folder.mkdir(parents=True)
@@ -48,14 +46,22 @@ class Compose:
 
     def command(self, line, *variables):
         start = ["env", f"--chdir={self.folder}", f"SEXTANT_DATA_DIR={self.cluster.data_dir}", *variables]
-        if self.has_workloads:
-            start.append("SEXTANT_COMPOSE_KUBERNETES=1")
         return [*start, sys.executable, "-m", "sextant", "compose", "--no-install", *shlex.split(line)]
 
     def __call__(self, line, *variables, code=0, stdin=None):
         done = self.cluster.run(self.command(line, *variables), stdin=stdin, timeout=240)
         assert done.code == code, f"{line}\n{done.out}\n{done.err}"
         return done
+
+    def dev(self, flags="--once", *variables, code=0):
+        command = ["dev" if word == "compose" else word for word in self.command(flags, *variables)]
+        done = self.cluster.run(command, timeout=240)
+        assert done.code == code, done.err
+        return done
+
+    def start(self, form):
+        """Start the project as ``containers`` or as ``workloads``."""
+        return self.dev() if form == "workloads" else self("up -d")
 
     def containers(self, flags=""):
         rows = map(json.loads, self(f"{flags} ps -a --format json").lines)
@@ -98,9 +104,8 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture(params=["containers", "workloads"])
-def form(request, monkeypatch):
-    """Runs a test on both forms of a project."""
-    monkeypatch.setattr(Compose, "has_workloads", request.param == "workloads")
+def form(request):
+    """Runs a test on the containers of ``compose``, and on the workloads of ``dev``."""
     return request.param
 
 
@@ -111,7 +116,7 @@ def compose(cluster, tmp_path):
     project(f"-p {project.name} --profile * down -v -t=0 --remove-orphans")
 
 
-def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose, form):
+def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose):
     """LocalComposeUp, Ps, LocalComposeLogs, DownComposefileInParentFolder."""
     serve = "echo one; echo two; echo hi >/tmp/index.html; exec httpd -f -p 80 -h /tmp"
     web = service(serve, ports=["5000:80"], depends_on=after("my_db", "healthy"), environment=["X"])
@@ -119,7 +124,7 @@ def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose, form):
     first = compose("up -d")
     assert first.err.index("my_db-1 Healthy") < first.err.index(f"Container {compose.name}-web-1 Started")
     again = compose("up -d", "PYTHONPROFILEIMPORTTIME=1")
-    assert (again.out, again.err.count("-1 Running"), "workloads.deploying" in again.err) == ("", 2, False)
+    assert (again.out, again.err.count("-1 Running"), "_compose.workloads" in again.err) == ("", 2, False)
     header, db, row = compose("ps").lines
     assert header.split() == ["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"]
     assert ("(healthy)" in db, row.endswith("8080/tcp, 127.0.0.1:5000->80/tcp")) == (True, True)
@@ -138,7 +143,7 @@ def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose, form):
     assert compose.states() == {}
 
 
-def test_exec_has_users_folders_variables_pipes_and_terminals(compose, form):
+def test_exec_has_users_folders_variables_pipes_and_terminals(compose):
     """LocalComposeExec, LocalComposeExecOneOff, Exec."""
     compose.define(web=service(user="nobody", environment={"A": "old"}))
     compose("run -d -e WHO=one-off web")
@@ -157,7 +162,7 @@ def test_exec_has_users_folders_variables_pipes_and_terminals(compose, form):
     assert (code, "33 101" in screen) == (5, True)
 
 
-def test_run_starts_dependencies_and_runs_once(compose, form):
+def test_run_starts_dependencies_and_runs_once(compose):
     """ComposeRun, ComposeRunDeps, ComposeRunNotRequiredDeps, RemoveOrphans, RunEnvFile."""
     db = service("echo db >/data/index.html; exec httpd -f -h /data", volumes=["/data"], healthcheck=HEALTHY)
     needs = after("db", "healthy") | after("extra", "started", required=False)
@@ -167,12 +172,8 @@ def test_run_starts_dependencies_and_runs_once(compose, form):
     compose("run --name kept back", code=3)
     until(lambda: compose.states() == {"db": "running", "kept": "exited"})
     assert (compose.folder / "runs").read_text() == "once\n"
-    done = compose("run --rm db sh -c 'ls /data; wget -qO- http://db'", "PYTHONPROFILEIMPORTTIME=1")
-    assert (done.out, "orphan containers ([kept])" in done.err, "workloads.deploying" in done.err) == (
-        "db\n",
-        True,
-        False,
-    )
+    done = compose("run --rm db sh -c 'ls /data; wget -qO- http://db'")
+    assert (done.out, "orphan containers ([kept])" in done.err) == ("db\n", True)
     (compose.folder / "vars").write_text("A=file\n")
     flags = "--env-from-file vars -e 'B=$(A)' -u nobody -v .:/foo -w /foo --entrypoint 'sh -c'"
     done = compose(f"run --rm {flags} front 'echo $A $B $(id -u) v*'", "COMPOSE_IGNORE_ORPHANS=True")
@@ -184,7 +185,7 @@ def test_run_starts_dependencies_and_runs_once(compose, form):
 def test_run_loses_no_byte_and_passes_on_terminals_and_signals(compose, form):
     """ComposeRunPipedInput."""
     compose.define(web=service())
-    compose("up -d")
+    compose.start(form)
     (file := compose.folder / "dump").write_bytes(data := random.Random(1).randbytes(6 << 20))
     slow = f"{shlex.join(compose.command('run --rm web cat'))} <{file} | (dd bs=1 count=1; sleep 4; cat) | sha256sum"
     assert compose.cluster.run(["sh", "-c", slow], timeout=240).out[:64] == hashlib.sha256(data).hexdigest()
@@ -197,7 +198,7 @@ def test_run_loses_no_byte_and_passes_on_terminals_and_signals(compose, form):
         assert process.wait(120) == 9
 
 
-def test_run_publishes_only_the_ports_that_are_asked_for(compose, form):
+def test_run_publishes_only_the_ports_that_are_asked_for(compose):
     """ComposeRunPorts, ComposeRunRmStopSignal."""
     compose.define(web=service("echo $${WHO:-web} >/tmp/index.html; exec httpd -f -h /tmp", ports=["5082:80"]))
     compose("up -d")
@@ -210,7 +211,7 @@ def test_run_publishes_only_the_ports_that_are_asked_for(compose, form):
     until(lambda: [compose.ask(5082) for _ in range(20)] == ["debugger"] * 20)
 
 
-def test_stop_start_restart_kill_and_rm(compose, form):
+def test_stop_start_restart_kill_and_rm(compose):
     """StartStop, StartStopWithDependencies, StartStopWithOneOffs, StartAlreadyRunning, StopAlreadyStopped,
     StartStopMultipleServices, UpNoDeps, Rm."""
     bar = service("trap 'echo reloaded' HUP; echo begun; while sleep .2; do :; done", restart="always")
@@ -235,7 +236,7 @@ def test_stop_start_restart_kill_and_rm(compose, form):
     assert compose.states() == {"once": "running"}
 
 
-def test_profiles_and_orphans_are_left_alone(compose, form):
+def test_profiles_and_orphans_are_left_alone(compose):
     """NoProfileUsage, ActiveProfileViaTargetedService, RestartWithProfiles, StartStopMultipleFiles, RemoveOrphaned."""
     compose.define(web=service(), tool=service(profiles=["tools"]))
     compose.define("other.yaml", other=service())
@@ -249,7 +250,7 @@ def test_profiles_and_orphans_are_left_alone(compose, form):
     assert compose.states() == {"tool": "running"}
 
 
-def test_an_attached_up_prints_both_streams_and_passes_exit_codes_on(compose, form):
+def test_an_attached_up_prints_both_streams_and_passes_exit_codes_on(compose):
     """CascadeStop, CascadeFail, UpExitCodeFrom, UpExitCodeFromContainerKilled, StdoutStderr, InitContainer."""
     fail = service("exit 42", depends_on=after("first", "completed_successfully"))
     compose.define(first=service("echo prepared"), ok=service("echo out; echo err >&2"), fail=fail, idle=service())
@@ -264,7 +265,7 @@ def test_an_attached_up_prints_both_streams_and_passes_exit_codes_on(compose, fo
     assert "idle-1 Stopped" in compose("up --abort-on-container-exit ok idle").err
 
 
-def test_ctrl_c_stops_the_named_services_and_logs_follow_a_restart(compose, form):
+def test_ctrl_c_stops_the_named_services_and_logs_follow_a_restart(compose):
     """UpDependenciesNotStopped, CascadeIgnoresOneOffContainer, LocalComposeLogsFollow."""
     compose.define(app=service("echo hello; exec sleep inf", depends_on=["db"]), db=service("echo db; exec sleep inf"))
     with compose.beside("up --abort-on-container-exit app", until_it_prints="hello") as (process, _):
@@ -279,7 +280,7 @@ def test_ctrl_c_stops_the_named_services_and_logs_follow_a_restart(compose, form
         assert process.wait(120) == 0
 
 
-def test_up_fails_with_its_dependencies_and_waits_for_health(compose, form):
+def test_up_fails_with_its_dependencies_and_waits_for_health(compose):
     """UpServiceUnhealthy, UpWithDependencyExit, UpWithDependencyNotRequired, UpWait, UpWaitTimeout."""
     compose.define(
         sick=service(healthcheck=UNHEALTHY),
@@ -298,10 +299,10 @@ def test_up_fails_with_its_dependencies_and_waits_for_health(compose, form):
     assert "application not healthy after 1s" in compose("up --wait --wait-timeout 1 slow", code=1).err
 
 
-def test_down_keeps_volumes_and_with_v_removes_only_the_projects_own(compose, cluster, tmp_path, form):
+def test_down_keeps_volumes_and_with_v_removes_only_the_projects_own(compose, cluster, tmp_path):
     """RecreateWithNoDeps."""
     db = service(volumes=["data:/v/named", "/v/anonymous", "shared:/v/external"])
-    volumes = {"volumes": {"data": {}, "shared": {"external": True, "name": f"shared-{form}"}}}
+    volumes = {"volumes": {"data": {}, "shared": {"external": True, "name": "shared"}}}
     namesake = Compose(cluster, tmp_path / "elsewhere" / compose.name)
     compose.define(top=volumes, db=db)
     namesake.define(top=volumes, db=service(volumes=["data:/v/named"]))
@@ -329,11 +330,10 @@ def test_down_keeps_volumes_and_with_v_removes_only_the_projects_own(compose, cl
 
 def test_cp_copies_files_and_folders_to_every_replica_and_back(compose, form):
     """Copy."""
-    compose.define(web=service(user="nobody"))
+    compose.define(web=service(user="nobody", scale=2))
     (compose.folder / "tree").mkdir()
     (compose.folder / "tree/a").write_text("a")
-    compose("up -d")
-    compose("up -d --scale web=2 --no-recreate")
+    compose.start(form)
     compose("cp tree web:/etc")
     compose("cp --index=2 tree/a web:/etc/tree/b")
     compose("cp --index 2 web:/etc/tree back")
@@ -345,7 +345,7 @@ def test_cp_copies_files_and_folders_to_every_replica_and_back(compose, form):
 
 
 @needs_buildah
-def test_an_image_is_built_when_it_is_missing_or_asked_for(compose, form):
+def test_an_image_is_built_when_it_is_missing_or_asked_for(compose):
     """RunBuildOnceDependency, RunBuildOnceNoDeps, UpWithBuildDependencies, BuildDependsOn, PullNoImageNameGiven."""
     base = {"context": ".", "dockerfile_inline": f"FROM {IMAGE}\nENV BASE=base"}
     (compose.folder / "Dockerfile").write_text("FROM own-base\nARG V=1\nRUN echo $BASE $V >/v; echo step$((6*7))")
@@ -364,7 +364,7 @@ def test_an_image_is_built_when_it_is_missing_or_asked_for(compose, form):
 
 
 @needs_buildah
-def test_down_removes_a_shared_image_with_its_last_user(compose, form):
+def test_down_removes_a_shared_image_with_its_last_user(compose):
     (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\nENV PROJECT={compose.name}")
     compose.define(web=service(build="."), worker=service(build="."))
     compose("up -d")
@@ -374,7 +374,7 @@ def test_down_removes_a_shared_image_with_its_last_user(compose, form):
     assert "No such image" in compose("up -d --no-build", code=1).err
 
 
-def test_images_volumes_stats_and_scale_describe_and_change_the_replicas(compose, form):
+def test_images_volumes_stats_and_scale_describe_and_change_the_replicas(compose):
     """Images, Volumes, ScaleBasicCases, ScaleDownAndRecreate."""
     limited = service(volumes=["data:/data"], mem_limit="64m", init=False, stop_grace_period="0s")
     compose.define(top={"volumes": {"data": {}, "logs": {}}}, web=limited, other=service(volumes=["logs:/logs"]))
@@ -397,7 +397,7 @@ def test_images_volumes_stats_and_scale_describe_and_change_the_replicas(compose
     assert compose.states() == {"other": "running"}
 
 
-def test_events_and_wait_see_the_end_of_a_container(compose, form):
+def test_events_and_wait_see_the_end_of_a_container(compose):
     """WaitOnFaster, WaitAndDrop."""
     compose.define(job=service("until test -e /go; do sleep .1; done; exit 4"), other=service())
     compose("up -d")
@@ -417,7 +417,7 @@ def test_events_and_wait_see_the_end_of_a_container(compose, form):
     assert compose.states() == {}
 
 
-def test_attach_passes_on_input_and_the_exit_code_and_detaches(compose, form):
+def test_attach_passes_on_input_and_the_exit_code_and_detaches(compose):
     """AttachRestart."""
     asking = "while :; do echo code?; read -t 1 c && exit $$c; done"
     compose.define(shell=service(asking, stdin_open=True, tty=True, init=False, stop_grace_period="0s"))
@@ -428,7 +428,7 @@ def test_attach_passes_on_input_and_the_exit_code_and_detaches(compose, form):
     assert compose.at_terminal("attach shell", b"7\r")[0] == 7
 
 
-def test_run_takes_capabilities_and_kill_takes_orphans_if_a_variable_says_so(compose, form):
+def test_run_takes_capabilities_and_kill_takes_orphans_if_a_variable_says_so(compose):
     """ComposeRunCapabilities."""
     compose.define(web=service(), old=service())
     compose("up -d")
@@ -442,14 +442,13 @@ def test_run_takes_capabilities_and_kill_takes_orphans_if_a_variable_says_so(com
     until(lambda: compose.states() == {"web": "exited", "old": "exited"})
 
 
-def test_what_workloads_cannot_do_is_refused_with_its_reason(compose, form):
+def test_the_rarer_commands_and_flags_succeed(compose):
     compose.define(web=service())
     compose("up -d")
     lines = ["pause", "unpause", "top", "export -o files.tar web", "commit web", "exec --privileged web true"]
     lines += ["events --until 0s", "--all-resources up -d", "create --scale web=1"]
     for line in lines:
-        done = compose(line, code=int(form == "workloads"))
-        assert ("the reason: " in done.err) == (form == "workloads")
+        compose(line)
     assert compose.states() == {"web": "running"}
 
 
@@ -461,7 +460,7 @@ def test_pull_reports_failures(compose):
 
 
 @needs_buildah
-def test_watch_syncs_and_rebuilds(compose, form):
+def test_watch_syncs_and_rebuilds(compose):
     """Watch, WatchRebuildIgnoresDependencies."""
     for name, text in {
         "Dockerfile": f"FROM {IMAGE}\nCOPY index.html lock /app/",
@@ -501,64 +500,26 @@ def test_the_verbs_work_on_manifests(compose):
     (compose.folder / "k8s").mkdir()
     manifest = f"apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: api}}\nspec: {json.dumps(spec)}\n"
     (compose.folder / "k8s/api.yaml").write_text(manifest)
-    compose("up -d")
-    compose("stop")
+    for line in ("up -d", "build", "pull"):
+        assert "'sextant dev' runs a folder that has manifests" in compose(line, code=1).err
+    compose.dev()
     assert compose("run --rm api echo once").out == "once\n"
-    compose("up -d")
+    compose("restart")
     assert compose("exec -w /etc api pwd").out == "/etc\n"
     compose("down")
     assert compose.states() == {}
 
 
-def test_an_attached_up_of_manifests_prints_from_the_first_line_and_has_a_jobs_exit_code(compose):
-    pod = {"containers": [{"name": "main", "image": IMAGE, "command": ["echo", "at once"]}], "restartPolicy": "Never"}
-    (compose.folder / "k8s").mkdir()
-    spec = json.dumps({"template": {"spec": pod}})
-    manifest = f"apiVersion: batch/v1\nkind: Job\nmetadata: {{name: task}}\nspec: {spec}\n"
-    (compose.folder / "k8s/task.yaml").write_text(manifest)
-    done = compose("up --exit-code-from task")
-    assert "| at once" in done.out
-    assert "Starting" not in done.err
-
-
-def test_ctrl_c_stops_manifests_that_are_not_ready_yet(compose):
-    main = {"name": "main", "image": IMAGE, "command": ["sleep", "inf"]}
-    main["readinessProbe"] = {"exec": {"command": ["false"]}}
-    labels = {"app": "slow"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [main], "terminationGracePeriodSeconds": 0}}
-    spec = json.dumps({"selector": {"matchLabels": labels}, "template": template})
-    (compose.folder / "k8s").mkdir()
-    manifest = f"apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: slow}}\nspec: {spec}\n"
-    (compose.folder / "k8s/slow.yaml").write_text(manifest)
-    with compose.cluster.running(compose.command("up")) as process:
-        listing = compose.command("ps --status running --services")
-        until(lambda: compose.cluster.run(listing).out == "slow\n", 240)
-        process.send_signal(signal.SIGINT)
-        assert process.wait(120) == 130
-    assert compose.states() == {"slow": "exited"}
-
-
-def test_wait_has_the_exit_code_of_a_detached_run_with_rm(compose, form):
+def test_wait_has_the_exit_code_of_a_detached_run_with_rm(compose):
     compose.define(task=service("sleep 15; exit 7"))
     compose("run -d --rm task")
     assert "exited with status code 7" in compose("wait task", code=7).out
 
 
-def test_the_verbs_find_what_dev_has_deployed_and_keep_its_data(compose):
-    db = service("exec httpd -f -h /data", volumes=["data:/data"], ports=["5085:80"])
-    compose.define(top={"volumes": {"data": {}}}, my_db=db, web=service(depends_on=["my_db"]))
-    assert compose.cluster.sextant("dev --once --no-install", str(compose.folder), timeout=240).code == 0
-    compose("exec my_db sh -c 'echo kept >/data/index.html'")
-    done = compose("run --rm web wget -qO- http://my_db")
-    assert (done.out, "my_db-1 Running" in done.err) == ("kept\n", True)
-    compose("up -d")
-    until(lambda: compose.ask(5085) == "kept")
-
-
 @pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless())
-def test_an_ordinary_users_up_starts_the_cluster(machine, form):  # noqa: F811
+def test_an_ordinary_users_up_starts_the_cluster(machine):  # noqa: F811
     with running(*machine) as cluster:
-        compose = Compose(cluster, cluster.root / f"shop-{form}")
+        compose = Compose(cluster, cluster.root / "shop")
         compose.define(web=service("echo hi >/tmp/index.html; exec httpd -f -h /tmp", ports=["5000:80"]))
         compose("up -d")
         until(lambda: compose.ask(5000) == "hi")
@@ -569,20 +530,23 @@ def test_an_ordinary_users_up_starts_the_cluster(machine, form):  # noqa: F811
         assert compose("run --rm web cat", stdin="piped").out == "piped"
         assert compose.at_terminal("run --rm web sh -c 'echo code?; read c; exit $c'", b"4\r")[0] == 4
         compose("cp compose.yaml web:/")
+        compose.dev()
+        compose("exec web touch /of-dev")
+        assert "wrote outside volumes are now in" in compose("up -d").err
         compose("down")
 
 
 def test_what_a_command_writes_into_plain_sources_reaches_the_folder(compose):
     (compose.folder / "requirements.txt").write_text("")
     (compose.folder / "app.py").write_text("import http.server as h\nh.test(h.SimpleHTTPRequestHandler, port=8000)\n")
-    compose("up -d", "SEXTANT_NO_INSTRUMENT=1")
+    compose.dev("--once --no-instrument")
     for verb in ("exec", "run"):
         compose(f"""{verb} {compose.name} python3 -c 'open("by_{verb}.sql", "w").write("1"); exit(3)'""", code=3)
         assert (compose.folder / f"by_{verb}.sql").read_text() == "1"
 
 
 @pytest.mark.long
-def test_nothing_starts_without_a_writable_mount_and_a_built_service_has_time_to_stop(compose, form):
+def test_nothing_starts_without_a_writable_mount_and_a_built_service_has_time_to_stop(compose):
     outside = compose.folder.parent / "outside"
     (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\n")
     script = "trap 'sleep 3; echo saved >>/data/log; exit' TERM; touch /data/up; sleep inf & wait"
@@ -591,9 +555,7 @@ def test_nothing_starts_without_a_writable_mount_and_a_built_service_has_time_to
     flag = f"--allow-path {outside}"
     for line in ("up -d", "run db true"):
         assert flag in compose(line, code=1).err
-    dev = ["dev" if word == "compose" else word for word in compose.command("--once")]
-    refused = compose.cluster.run(dev, timeout=240)
-    assert (refused.code, flag in refused.err) == (1, True)
+    assert flag in compose.dev(code=1).err
     assert compose.states() == {}
     compose("up -d other")
     compose(f"{flag} --yes up -d")

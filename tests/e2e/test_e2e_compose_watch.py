@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from tests.e2e.test_e2e_compose_convergence import dev, objects
+from tests.e2e.test_e2e_compose_convergence import objects
 from tests.e2e.test_e2e_compose_verbs import cluster, compose, service  # noqa: F401
 from tests.e2e.test_e2e_dev import needs_buildah
 from tests.support.clusters import IMAGE, Lines, needs_node, until
@@ -115,7 +115,7 @@ def test_dev_docker_follows_builds_and_the_compose_file(compose):
     rules = [{"action": "sync", "path": "src", "target": "/code"}]
     web = service("echo has $$X $$(cat /code/a); exec sleep inf", build=".", develop={"watch": rules})
     compose.define(web=web, db=service())
-    dev(compose, "--docker --local --once")
+    compose.dev("--docker --local --once")
     db = compose("ps -q db").lines
     with watching(compose, "--docker --local", "dev") as prints:
         write(compose, {"src/secret": "x", "src/a": "two"})
@@ -130,22 +130,8 @@ def test_dev_docker_follows_builds_and_the_compose_file(compose):
         prints("cannot sync web")
         prints("has now three")
     assert (compose("ps -q db").lines, objects(compose, "deployments")) == (db, [])
-    dev(compose, "--docker --local --delete")
+    compose.dev("--docker --local --delete")
     assert compose.states() == {}
-
-
-@needs_buildah
-def test_a_build_without_rules_is_watched_as_workloads_after_a_note(compose):
-    write(compose, {"Dockerfile": f"FROM {IMAGE}\n"})
-    compose.define(web=service(build="."))
-    compose("up -d")
-    compose("exec web touch /written")
-    with watching(compose, "watch") as prints:
-        prints("as web has a 'build' and no 'develop.watch'")
-        prints("web-1 wrote outside volumes are now in")
-    assert objects(compose, "deployments")
-    assert "the flag --no-up" in compose("watch --no-up", code=1).err
-    assert "the flag --docker" in dev(compose, "--docker --local --once", code=1).err
 
 
 @needs_buildah
@@ -161,13 +147,10 @@ def test_an_edit_starts_a_crashed_service_and_reaches_no_privileged_one(compose)
         prints("does not cover")
         compose("exec admin test ! -e /main")
     assert compose.states() == {"admin": "exited", "web": "exited"}
-    compose.define(web=web | {"cap_add": ["SYS_ADMIN"]})
-    with watching(compose, "--yes watch") as prints:
-        prints("as web has privileges")
 
 
 def test_dev_docker_names_what_it_cannot_use(compose):
-    assert "needs a Compose file" in dev(compose, "--docker --local", code=1).err
+    assert "needs a Compose file" in compose.dev("--docker --local", code=1).err
     compose.define(web=service())
     for flag in ("--debug", "--port=8080", "--namespace=other"):
-        assert f"--docker and {flag.partition('=')[0]} exclude" in dev(compose, f"--docker {flag}", code=2).err
+        assert f"--docker and {flag.partition('=')[0]} exclude" in compose.dev(f"--docker {flag}", code=2).err

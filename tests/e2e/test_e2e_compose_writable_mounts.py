@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.e2e.test_e2e_compose_convergence import dev
-from tests.e2e.test_e2e_compose_verbs import cluster, compose, form, service  # noqa: F401
+from tests.e2e.test_e2e_compose_verbs import cluster, compose, service  # noqa: F401
 from tests.support.clusters import needs_node, until
 
 # ruff: noqa: F811 - imported fixtures
@@ -17,7 +16,6 @@ def define(compose, *added):
     return compose.folder / "out/done"
 
 
-@pytest.mark.usefixtures("form")
 def test_up_and_why_name_the_rule_and_an_approval_lifts_it(compose):
     done = define(compose)
     refused = compose.cluster.run(compose.command("--yes up -d"), timeout=240)
@@ -32,7 +30,7 @@ def test_up_and_why_name_the_rule_and_an_approval_lifts_it(compose):
 
 def test_dev_lifts_it_too(compose):
     done = define(compose)
-    assert "it needs the capability MKNOD" in dev(compose, "--once --yes", code=1).err
+    assert "it needs the capability MKNOD" in compose.dev("--once --yes", code=1).err
     define(compose, "SETFCAP")
-    dev(compose, "--once --yes")
+    compose.dev("--once --yes")
     until(done.exists)

@@ -206,8 +206,11 @@ async def test_a_service_has_the_same_page_and_its_volume_a_size(engine, page, t
         "my_db": service(fills, ports=["5092:80"], volumes=["data:/data"], healthcheck=healthy),
         "worker": service(deploy={"replicas": 2}),
     }
-    compose = project(engine, name, services, *(["SEXTANT_COMPOSE_KUBERNETES=1"] if backend == "workloads" else []))
-    compose("up -d --wait")
+    compose = project(engine, name, services)
+    if backend == "workloads":
+        assert engine.cluster.sextant("dev --once --no-install", str(engine.cluster.root / name), timeout=240).code == 0
+    else:
+        compose("up -d --wait")
     engine.start(f"dd if=/dev/urandom of=/scratch bs=1M count=2; {STAYS}", "hoarder", Volumes={"/anonymous": {}})
     (engine.cluster.data_dir / "build-cache").mkdir(exist_ok=True)
     (engine.cluster.data_dir / "build-cache/layer").write_bytes(b"x" * (5 << 20))

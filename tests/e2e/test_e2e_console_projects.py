@@ -191,7 +191,7 @@ async def test_a_service_that_runs_a_copy_of_the_sources_is_not_removed(site, pa
     web["spec"]["template"]["metadata"]["annotations"] = {f"{SOURCES_ANNOTATION}web": "{}"}
     await deploy(site.client, "shop", web, workload("written"))
     await site.visit("/projects/shop/shop/web")
-    await expect(page.get_by_text("only 'sextant compose rm' brings new files back")).to_be_visible()
+    await expect(page.get_by_text("only 'sextant compose down' brings new files back")).to_be_visible()
     await expect(page.locator(".heading button")).to_have_text(["Stop", "Restart"])
     for name in ("web", "written"):
         assert await page.evaluate(POST, [f"action=remove&kind=Deployment&name={name}", True]) == 409

@@ -293,8 +293,8 @@ def test_a_project_keeps_its_moved_port_and_its_callers_when_it_leaves_workloads
     (tmp_path / "compose.yaml").write_text(json.dumps(document))
     command = ["env", f"--chdir={tmp_path}", sys.executable, "-m", "sextant"]
 
-    def sextant(line, *more, has_workloads=False) -> str:
-        variables = {"SEXTANT_COMPOSE_KUBERNETES": str(int(has_workloads)), "SEXTANT_DATA_DIR": str(cluster.data_dir)}
+    def sextant(line, *more) -> str:
+        variables = {"SEXTANT_DATA_DIR": str(cluster.data_dir)}
         done = cluster.run([*command, *line.split(), *more], env=variables, timeout=300)
         assert done.code == 0, done.err
         return done.out
@@ -305,9 +305,8 @@ def test_a_project_keeps_its_moved_port_and_its_callers_when_it_leaves_workloads
     (tmp_path / "pod.json").write_text(json.dumps(pod))
     sextant(f"create -n {name} -f pod.json")
     try:
-        sextant("compose --any-port up -d", has_workloads=True)
+        sextant("dev --once --any-port")
         moved = int(sextant(f"compose port {name}-web 80").rpartition(":")[2])
-        sextant("compose down")
         sextant("compose --any-port up -d")
         until(lambda: moved != 8008 and site.is_served(8008) and site.is_served(moved))
         namespace = site.engine.inspect(f"{name}-{name}-web-1")["Sextant"]["Namespace"]

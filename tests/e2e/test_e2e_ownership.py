@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.clusters import needs_node, until
 from tests.support.effort import scaled
-from tests.support.ownership.machine import COMMITS, CURRENT, Releases, open_folder
+from tests.support.ownership.machine import CURRENT, LAST, Releases, open_folder
 from tests.support.ownership.sequence import Setup, new_sequence
 from tests.support.rootless import why_not_rootless
 
@@ -20,7 +20,7 @@ STEPS = 30
 # Each owner follows each other one, with a restore, a move and each kind of fault in between.
 SHORT_ROUND = """
 docker-up sextant-up sextant-run docker-up kill-monitor dev snapshot docker-up to-containers restore-last-snapshot
-sextant-stop sextant-up to-containers move sextant-up crash-on-full-disk reboot move dev sextant-down-v docker-up
+sextant-stop sextant-run sextant-up move sextant-up crash-on-full-disk reboot move dev sextant-down-v docker-up
 """
 
 
@@ -81,7 +81,7 @@ def play_random_steps(setup, seed, releases, logs):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(1)))
-@pytest.mark.parametrize("start", [CURRENT, *COMMITS])
+@pytest.mark.parametrize("start", [CURRENT, LAST])
 def test_random_steps(start, seed, releases, tmp_path):
     play_random_steps(Setup(start), seed, releases, tmp_path)
 
@@ -91,7 +91,7 @@ def test_random_steps(start, seed, releases, tmp_path):
 def test_random_steps_without_root(seed, releases, tmp_path):
     if reason := why_not_rootless():
         pytest.skip(reason)
-    play_random_steps(Setup("0.4.0", is_rootless=True), seed, releases, tmp_path)
+    play_random_steps(Setup(LAST, is_rootless=True), seed, releases, tmp_path)
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Four orders of commands that once started a second PostgreSQL on one data directory, and lost committed rows.
+"""Orders of commands that could start a second PostgreSQL on one data directory, and lose committed rows.
 
 The image is made of this machine's PostgreSQL. After each command, rows are committed through every server that runs.
 At the end the machine reboots, so that the rows are read from the disk and not from one server's memory.
@@ -16,7 +16,7 @@ import pytest
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.clusters import needs_node, until
 from tests.support.docker.images import PATH, layer_of
-from tests.support.ownership.machine import CURRENT, PROJECT, Machine, Releases, open_folder, parent_of
+from tests.support.ownership.machine import CURRENT, LAST, Machine, Releases, open_folder, parent_of
 from tests.support.rootless import why_not_rootless
 
 POSTGRES = next((path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb")), None)
@@ -149,11 +149,10 @@ def test_the_two_composes_take_turns(new_site, order):
 
 def test_a_snapshot_of_workloads_is_restored_over_containers(new_site):
     site = new_site()
-    site.compose("up -d", SEXTANT_COMPOSE_KUBERNETES="1")
+    site.machine.succeed("dev", "--once")
     site.commit_rows()
     site.machine.succeed("snapshot", "save", "workloads")
     saved = list(site.committed)
-    site.compose("down")
     site.compose("up -d")
     site.commit_rows()
 
@@ -169,30 +168,26 @@ def test_a_snapshot_of_workloads_is_restored_over_containers(new_site):
     site.read_every_row_back()
 
 
-def test_a_project_of_containers_goes_back_to_0_3_0(new_site):
-    site = new_site("0.3.0")
+@pytest.mark.parametrize("is_rootless", [False, True], ids=["root", "rootless"])
+def test_the_last_releases_workloads_become_containers_which_go_back_to_it(new_site, is_rootless):
+    if is_rootless and (reason := why_not_rootless()):
+        pytest.skip(reason)
+    site = new_site(LAST, is_rootless=is_rootless)
     machine = site.machine
-    machine.release = CURRENT
-    machine.succeed("upgrade")
-    site.compose("up -d")
-    site.commit_rows()
-
-    refusal = machine.sextant("upgrade", "--rollback")
-    assert refusal.code == 1
-    assert PROJECT in refusal.err
-    site.commit_rows()
-
-    machine.succeed("upgrade", "--rollback", "--force")
-    machine.release = "0.3.0"
-    site.compose("up -d")
+    site.compose("up -d", SEXTANT_COMPOSE_KUBERNETES="1")
     site.commit_rows()
 
     machine.release = CURRENT
     machine.succeed("upgrade")
     site.commit_rows()
     site.compose("up -d")
+    site.compose("top")  # which workloads lack
     site.commit_rows()
-    site.compose("exec db true")
+
+    machine.succeed("upgrade", "--rollback")
+    machine.release = LAST
+    site.compose("up -d")
+    site.commit_rows()
     site.read_every_row_back()
 
 

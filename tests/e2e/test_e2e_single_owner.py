@@ -1,7 +1,6 @@
 """A service does not start on data that another owner's copy of it writes, whatever starts it."""
 
 import os
-import re
 import sys
 import uuid
 
@@ -11,13 +10,11 @@ from tests.e2e.test_e2e_compose_verbs import Compose
 from tests.support.clusters import needs_node, until
 from tests.support.docker.engines import docker, rootless_docker  # noqa: F401 - fixtures
 from tests.support.docker.images import IMAGE
-from tests.support.peers import peer
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("single-owner"), pytest.mark.timeout(900)]
 
 WRITER = "trap exit TERM; echo started >>/data/starts; sleep inf & wait"
 SLEEPER = {"image": IMAGE, "command": ["sleep", "inf"], "init": True}
-WORKLOADS = "SEXTANT_COMPOSE_KUBERNETES=1"
 
 
 @pytest.fixture(params=["docker", "rootless_docker"])
@@ -62,20 +59,20 @@ def run_as_docker_compose(engine, compose, *, number=1, one_off=False, project=N
     return engine.cli(f"run -d {flags} -v {compose.folder}/data:/data {IMAGE} sleep inf")
 
 
-@pytest.mark.parametrize("variables", [(), (WORKLOADS,)], ids=["containers", "workloads"])
-def test_a_second_copy_is_refused_and_the_first_is_named(engine, compose, variables):
-    compose("up -d", *variables)
+@pytest.mark.parametrize("form", ["containers", "workloads"])
+def test_a_second_copy_is_refused_and_the_first_is_named(engine, compose, form):
+    compose.start(form)
     refused = run_as_docker_compose(engine, compose)
     assert refused.code != 0
     assert "another copy of service db runs on the data in /data" in refused.err
-    assert ("the pod db-" if variables else f"the container {compose.name}-db-1") in refused.err
+    assert ("the pod db-" if form == "workloads" else f"the container {compose.name}-db-1") in refused.err
     assert run_as_docker_compose(engine, compose, one_off=True).code == 0
     assert run_as_docker_compose(engine, compose, project="other").code == 0
-    assert (run_as_docker_compose(engine, compose, number=2).code == 0) == (not variables)
+    assert (run_as_docker_compose(engine, compose, number=2).code == 0) == (form == "containers")
 
 
 def test_a_workload_waits_for_the_end_of_a_container_and_why_names_that(engine, compose):
-    compose("up -d", WORKLOADS)
+    compose.dev()
     until(lambda: starts(compose))
     (workload,) = sextant(engine, f"get deploy -A -o json -l sextant.dev/project={compose.name}").json["items"]
     namespace = workload["metadata"]["namespace"]
@@ -106,9 +103,7 @@ def test_dev_takes_over_the_project_of_a_moved_folder(engine, compose):
     until(lambda: starts(compose))
     (parent := compose.folder.with_name(f"moved-{compose.name}")).mkdir()
     compose.folder = compose.folder.rename(parent / compose.name)
-    command = compose.command("")
-    done = engine.cluster.run([*command[: command.index("compose")], "dev", "--once", "--no-install"], timeout=240)
-    assert done.code == 0, done.err
+    compose.dev()
     until(lambda: len(starts(compose)) > 1)
     assert starts(compose) == ["started", "started"]
     assert engine.cli("ps -aq").lines == []
@@ -130,24 +125,10 @@ def test_a_namesake_deletes_the_volumes_of_a_folder_that_has_gone_only_by_name(e
         gone.rename(compose.folder)
 
 
-def test_running_containers_outlast_an_up_of_the_workloads_that_fails(engine, compose):
-    compose("up -d", WORKLOADS)
-    compose("stop")
-    docker_compose = ["env", f"--chdir={compose.folder}", peer("docker-compose"), "up", "-d"]
-    assert engine.cluster.run(docker_compose, env=engine.variables).code == 0
-    file = (compose.folder / "compose.yaml").read_text()
-    (compose.folder / "compose.yaml").write_text(file.replace(IMAGE, "missing:1"))
-    compose("up -d", code=1)
-    assert len(engine.cli("ps -q").lines) == 1
-    (compose.folder / "compose.yaml").write_text(file)
-    compose("up -d")
-    assert (engine.cli("ps -aq").lines, compose.states()) == ([], {"db": "running"})
-
-
-@pytest.mark.parametrize("verb", ["up -d", "stop", "down"])
+@pytest.mark.parametrize("verb", ["restart", "up -d", "down"])
 def test_the_workloads_of_a_restored_snapshot_are_the_project(engine, compose, verb):
     cluster = engine.cluster
-    compose("up -d", WORKLOADS)
+    compose.dev()
     assert cluster.sextant(f"snapshot save {compose.name}").code == 0
     compose("down")
     compose("up -d")
@@ -157,20 +138,6 @@ def test_the_workloads_of_a_restored_snapshot_are_the_project(engine, compose, v
     until(lambda: len(starts(compose)) == 3, 120)
     until(lambda: compose.states() == {"db": "running"})
     compose(verb)
-    assert compose.states() == {"up -d": {"db": "running"}, "stop": {"db": "exited"}, "down": {}}[verb]
-    assert len(engine.cli("ps -aq").lines) == (verb == "stop")
-    assert starts(compose) == ["started"] * 3
-
-
-def test_the_note_names_what_keeps_a_project_on_workloads(compose):
-    compose("up -d", WORKLOADS)
-    compose("run -d --name left db sleep inf")
-    compose("down -t0")
-    assert "A plain 'down' leaves left" in compose("up -d").err
-    compose.define(db=SLEEPER, tools=SLEEPER | {"profiles": ["debug"]})
-    compose("up -d tools")
-    note = compose("up -d").err
-    assert "A plain 'down' leaves tools, left" in note
-    compose(re.search("workloads: '(.*?)', then", note)[1] + " -t0")
-    compose("up -d")
-    assert compose("top").code == 0  # which workloads lack
+    assert compose.states() == ({} if verb == "down" else {"db": "running"})
+    assert len(engine.cli("ps -q").lines) == (verb == "up -d")
+    until(lambda: starts(compose) == ["started"] * (3 if verb == "down" else 4))

@@ -21,7 +21,7 @@ from sextant.dev.composefile.loading import load_model
 
 model = load_model([pathlib.Path("compose.yaml")], {})
 pods = {}
-for mode, options in {"dev": {}, "compose": {"is_exact": True}, "remote": {"is_local": False}}.items():
+for mode, options in {"dev": {}, "remote": {"is_local": False}}.items():
     for obj in translate_model(model, **options).objects:
         if obj["kind"] in ("Deployment", "Job"):
             pods[f"{mode} {obj['metadata']['name']}"] = obj["spec"]["template"]
@@ -52,7 +52,7 @@ def test_containers_have_the_hashes_of_the_last_release(outputs):
 
 def test_workloads_have_the_pods_of_the_last_release(outputs):
     released, present = map(json.loads, outputs("-c", PRINT_PODS))
-    assert "compose s-0" in released
+    assert "dev s-0" in released
     assert present.keys() == released.keys()
     for pod in (*present.values(), *released.values()):
         pod["spec"].setdefault("securityContext", {}).pop("seccompProfile", None)

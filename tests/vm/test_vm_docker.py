@@ -109,7 +109,7 @@ def test_the_project_runs_after_a_reboot(guest: Guest) -> None:
 
 
 def test_the_doctors_fix_separates_the_running_workloads(guest: Guest) -> None:
-    moved = in_project(guest, "sextant compose down; SEXTANT_COMPOSE_KUBERNETES=1 sextant compose up --detach")
+    moved = in_project(guest, "sextant dev --once")
     assert "networks are not separated" in moved
     assert served_note(guest) == "saved"
     assert in_project(guest, eventually(CALL_FROM_STRANGER, attempts=3)).endswith("saved\n")

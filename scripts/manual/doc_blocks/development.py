@@ -13,7 +13,6 @@ import msgspec
 import yaml
 
 from doc_blocks import names, table
-from sextant._compose.limits import Limit
 from sextant._project.compose_file.schema import SERVICE_KEYS
 from sextant.addons.inference.config import Source, Stage
 from sextant.apimachinery.admission import Review, admission_rule
@@ -32,15 +31,6 @@ def compose_keys() -> str:
             by_outcome.setdefault((outcome, row.ignored or row.refused), []).append(key)
     rows = [(names(sorted(keys)), *outcome) for outcome, keys in sorted(by_outcome.items())]
     return table(["Key", "Is", "Because"], rows)
-
-
-def workload_limits() -> str:
-    def with_code(text: str) -> str:
-        """Mark flags, commands and what is in single quotes as code."""
-        text = re.sub(r"--[a-z-]+|(?<=the command )\w+", r"`\g<0>`", text)
-        return re.sub(r"(?<!\w)'([^']+)'", r"`\1`", text)
-
-    return table(["Workloads lack", "Because"], [(with_code(one.subject), with_code(one.reason)) for one in Limit])
 
 
 def docker_commands() -> str:

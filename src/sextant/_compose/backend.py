@@ -1,8 +1,8 @@
-"""What Compose's commands need of a project, whether it runs as containers of the engine or as Kubernetes workloads.
+"""What Compose's commands need of a project, where they work on containers and on the workloads of ``dev`` alike.
 
 A command chooses the services, puts them in order, waits for conditions and prints the progress. A backend only acts on
 one service or container, and reports its state in Docker's terms. ``containers.backend`` and ``workloads.backend`` are
-the two implementations, and ``dispatch`` finds the one that a project has.
+the two implementations, and ``dispatch`` finds the one that a project has. Most commands need the first.
 
 All calls block, and several threads may make them at once. Upstream counterpart: Compose's ``api.Compose``.
 """
@@ -18,7 +18,7 @@ from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant._compose.creation import Creation
-    from sextant._compose.requests import Copy, Event, Image, Process, Run, TakeDown, Usage
+    from sextant._compose.requests import Copy, Process, Run, TakeDown
 
 
 class Container(Protocol):
@@ -55,10 +55,6 @@ class Service(NamedTuple, Generic[C]):
     dependencies: Dependencies
     """Those that it was made with. They count where the Compose files no longer have the service."""
     is_job: bool = False
-    is_indivisible: bool = False
-    """Whether its containers can only be removed together."""
-    is_started: bool = False
-    """Whether ``create`` has started it, or has found it up to date, so that nothing is left to start."""
 
     @property
     def is_one_off(self) -> bool:
@@ -120,9 +116,6 @@ class Lifecycle(Protocol[C]):
     @property
     def project(self) -> Context: ...
 
-    def starting(self) -> AbstractContextManager[None]:
-        """Enclose the calls of ``start``. A backend that creates a service only as it starts it finishes here."""
-
     def start(self, service: Service[C], raise_if_cancelled: Callable[[], None]) -> Iterator[C]:
         """Start the containers that do not run, and yield each once it has started."""
 
@@ -140,8 +133,6 @@ class Backend(Lifecycle[C], Protocol[C]):
     """One project in one form."""
 
     ps_headers: Mapping[str, str]
-    may_start_in_create: bool
-    """Whether an interrupted ``create`` may leave services running."""
 
     # --- looking ------------------------------------------------------------------------------------------------------
 
@@ -165,16 +156,6 @@ class Backend(Lifecycle[C], Protocol[C]):
     def ports(self, container: C) -> list[JSONObject]:
         """Return a container's ports, as ``formatting.publisher`` makes them."""
 
-    def image(self, container: C) -> "Image": ...
-
-    def volumes(self, services: Collection[str]) -> list[JSONObject]:
-        """Return the named volumes that the ``services`` mount, or else all, with the fields of ``volumes``."""
-
-    def usage(self, container: C) -> "Usage | None":
-        """Measure a container for about a second. Return None if it is gone."""
-
-    def events(self, since: float | None, until: float | None) -> Iterator["Event"]: ...
-
     def print_log(self, container: C, printer: Printer, history: History) -> None: ...
 
     def follow(
@@ -189,42 +170,23 @@ class Backend(Lifecycle[C], Protocol[C]):
         Without a ``history`` it attaches, so call it before the containers start. The output of hooks is printed too.
         """
 
-    def wait(self, container: C) -> int:
-        """Wait for the end of a container's run, and return its exit code."""
-
     # --- changing -----------------------------------------------------------------------------------------------------
 
-    def create(self, creation: "Creation") -> list[Service[C]]:
-        """Get the approvals and images of the chosen services, and make or replace their containers. Start none."""
+    def prepare_run(self, creation: "Creation") -> list[Service[C]]:
+        """Provide what the container of ``run`` needs, and return the dependencies that are to be started for it."""
 
-    def watch(self, creation: "Creation", printer: Printer, *, starts: bool, keeps_dependencies: bool) -> None:
-        """Sync or rebuild services as their files change, after building and starting them. This does not return.
-
-        With ``keeps_dependencies``, a dependency that exists and has no rules need not be brought up to date.
-        """
-
-    def check_start(self, services: Sequence[Service[C]]) -> None:
-        """Raise if services that exist must not be started as they are."""
-
-    def restarter(self) -> Callable[[C, int | None], None] | None:
-        """Return what restarts a container in one step, given its grace period. None means: stop, and then start."""
-
-    def kill(self, containers: Sequence[C], signal: str) -> None: ...
-
-    def removing(self, services: Sequence[Service[C]], volumes: AnonymousVolumes) -> AbstractContextManager[None]:
-        """Enclose the calls of ``stop`` and ``remove``: save the services' files before, and tidy up afterwards."""
+    def restart_all(self, services: Sequence[Service[C]], grace_seconds: int | None) -> None:
+        """Restart services in the order of their dependencies."""
 
     def taking_down(self, services: Sequence[Service[C]], request: "TakeDown") -> AbstractContextManager[None]:
-        """Like ``removing``, and then remove the project's networks, and the volumes and images that are asked for."""
+        """Enclose the calls of ``stop`` and ``remove``. Then remove the networks, and what the request asks for."""
 
     # --- reaching into a container ------------------------------------------------------------------------------------
 
     def execute(self, container: C, process: "Process") -> int: ...
 
     def run(self, request: "Run") -> int:
-        """Run the one-off that ``create`` has prepared for. Return its exit code, or print its ID if detached."""
-
-    def attach(self, container: C, *, has_stdin: bool, detach_keys: str | None, forwards_signals: bool) -> int: ...
+        """Run the one-off that ``prepare_run`` was called for. Return its exit code, or print its ID if detached."""
 
     def copy_in(self, container: C, copy: "Copy") -> None: ...
 

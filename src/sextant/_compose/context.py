@@ -61,11 +61,6 @@ class Context:
         variables = self.definition.model.variables if self.definition else os.environ
         return is_true(variables.get(variable, ""))
 
-    def asks_for_workloads(self) -> bool:
-        settings = self.definition.model.document.get("x-sextant") if self.definition else None
-        is_in_file = isinstance(settings, dict) and str(settings.get("kubernetes")).lower() == "true"
-        return is_in_file or self.is_set("SEXTANT_COMPOSE_KUBERNETES")
-
     def is_chosen(self, service: str, names: Collection[str]) -> bool:
         """Whether a service is named, or active if none is named."""
         return service in names if names else not self.definition or service in self.definition.services

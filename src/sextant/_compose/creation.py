@@ -25,23 +25,20 @@ class Creation:
     quiet_pull: QuietPull = False
     remove_orphans: RemoveOrphans = False
     no_build: Annotated[
-        bool, Flag("--no-build", "Fail if an image would have to be built.", excludes="build watch", needs_file=True)
+        bool, Flag("--no-build", "Fail if an image would have to be built.", excludes="build watch")
     ] = False
-    force_recreate: Annotated[
-        bool, Flag("--force-recreate", "Replace the containers even if nothing has changed.", needs_file=True)
-    ] = False
+    force_recreate: Annotated[bool, Flag("--force-recreate", "Replace the containers even if nothing has changed.")] = (
+        False
+    )
     no_recreate: Annotated[
         bool,
         Flag(
             "--no-recreate",
             "Keep the containers that exist.",
             excludes="force_recreate always_recreate_deps renew_anon_volumes",
-            needs_file=True,
         ),
     ] = False
-    scale: Annotated[
-        tuple[str, ...], Flag("--scale", "Run this many replicas; repeatable.", "SERVICE=NUMBER", needs_file=True)
-    ] = ()
+    scale: Annotated[tuple[str, ...], Flag("--scale", "Run this many replicas; repeatable.", "SERVICE=NUMBER")] = ()
     yes: Annotated[bool, Flag("-y --yes", "Keep a volume whose definition has changed, without asking.")] = False
     services: Services = ()
 
@@ -54,8 +51,6 @@ class Creation:
 
     one_off: str = ""
     """The service of ``run``. It gets its image, networks and volumes, and its replicas are left as they are."""
-    changes_one_off: bool = False
-    """Whether flags give the container of ``run`` other mounts, ports, labels or capabilities than its service has."""
 
     def chosen(self, definition: Definition) -> list[str]:
         """Return the services that get containers: the named ones, or all, with their dependencies."""

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import orjson
 
-from sextant import __version__
 from sextant._project.compose_file.loading import Model, find_compose_files, load_model
 from sextant._project.compose_file.shapes import USUAL_READING, Reading
 from sextant._project.compose_file.variables import read_env_file
@@ -18,8 +17,6 @@ from sextant._project.sources.env_samples import uncopied_sample
 from sextant.api._compose_labels import BUILT_IMAGE_PREFIX
 from sextant.foundation.jsonio import JSONObject
 
-CONFIG_HASH = "sextant.dev/config-hash"
-"""On a workload: the ``Definition.config_hash`` of what it was made from. If that is the same, it is up to date."""
 _COMPATIBILITY = "COMPOSE_COMPATIBILITY"
 
 
@@ -135,16 +132,6 @@ class Definition:
         build = self.services[builder]["build"]
         return BUILT_IMAGE_PREFIX + _digest([self.name, build])
 
-    def config_hash(self, service: str, image_id: str) -> str:
-        """Return a hash of all that a service's objects are made of. Other services have a say in that."""
-        if self.original:
-            return self.original.config_hash(service, image_id)
-        document = self.model.document
-        mounted = [entry for kind in ("secrets", "configs") for entry in document.get(kind, {}).values()]
-        variables = [self.model.variables.get(entry.get("environment", "")) for entry in mounted]
-        files = [_state_of(Path(entry["file"])) for entry in mounted if "file" in entry]
-        return _digest([__version__, service, image_id, document, variables, files, repr(self.boundary)])
-
 
 def is_true(variable_value: str) -> bool:
     return variable_value.strip().lower() in ("1", "t", "true", "y")
@@ -154,10 +141,6 @@ def _digest(value: object) -> str:
     import hashlib
 
     return hashlib.sha256(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)).hexdigest()[:24]
-
-
-def _state_of(file: Path) -> list[int]:
-    return [(status := file.stat()).st_ctime_ns, status.st_size] if file.exists() else []
 
 
 def load_definition(

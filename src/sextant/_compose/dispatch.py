@@ -1,7 +1,9 @@
-"""Finds a command's project, and gives the command the backend of the form in which that project runs.
+"""Finds a command's project, and gives the command a backend for it.
 
-If the engine has containers from this folder under the project's name, that settles it, and nothing else is asked or
-imported. Otherwise the API server tells which record is the project's, and whether it has workloads.
+``compose`` makes containers, and ``dev`` makes Kubernetes workloads. A few commands reach those workloads too.
+
+If the engine has containers from this folder under the project's name, that identifies the project, and nothing else
+is imported. Otherwise the API server tells which record is the project's, and whether it has workloads.
 """
 
 import contextlib
@@ -10,72 +12,69 @@ from collections.abc import Callable, Collection, Coroutine, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from sextant._compose.backend import Backend
-from sextant._compose.both_forms import set_containers_aside, workloads_beside_containers
 from sextant._compose.containers.backend import ContainerBackend
 from sextant._compose.definition import load_definition
 from sextant._compose.docker_host import require_this_machine
-from sextant._compose.engine.client import NoEngineError
+from sextant._compose.engine.client import EngineError
 from sextant._compose.engine.project import Project, find_place, project_containers
-from sextant._compose.limits import Limit
-from sextant._compose.output import show
+from sextant._compose.errors import NO_FILE_TO_RUN, NoContainersError, RefusalError, RunByDevError
 from sextant._compose.settings import Settings
 from sextant._project.errors import DevError
 
 if TYPE_CHECKING:
     from sextant._compose.cluster.blocking import BlockingSession
     from sextant._compose.cluster.session import Session
-    from sextant._compose.creation import Creation
 
 Result = TypeVar("Result")
 
 
 class Need(enum.IntEnum):
-    """What a command needs of the cluster and of the project. Each member includes the earlier ones."""
+    """What a command needs of the cluster. Each member includes the earlier ones."""
 
     LOOK = enum.auto()
     """It acts on what runs. A stopped cluster stays so."""
     WAKE = enum.auto()
     """It starts a cluster that is stopped."""
-    START = enum.auto()
-    """It starts services. Of a project with both forms it keeps only the workloads, unless containers run."""
     CREATE = enum.auto()
     """It makes containers, so it starts a cluster even if there is none yet."""
-    UP = enum.auto()
-    """Of a project with both forms it keeps only the workloads, even if containers run."""
 
 
 @contextlib.contextmanager
-def open_project(
-    settings: Settings,
-    services: Collection[str],
-    need: Need = Need.LOOK,
-    limit: Limit | None = None,
-    *,
-    watched: "Creation | None" = None,
-) -> Iterator[Backend[Any]]:
-    """Yield the backend of a project, which must have the ``services``.
-
-    A ``limit`` is something that the command asks for, and that is refused for workloads. A command that watches files
-    says which services are ``watched``, since only workloads can do that for some.
-    """
-    with contextlib.closing(_Finder(settings, services, need, limit)) as finder:
-        yield finder.backend(watched)
+def open_project(settings: Settings, services: Collection[str], need: Need = Need.LOOK) -> Iterator[Backend[Any]]:
+    """Yield the backend of a project with the ``services``, for a command that also works on ``dev``'s workloads."""
+    with contextlib.closing(_Finder(settings, services, need)) as finder:
+        yield finder.workloads() if finder.is_run_by_dev() else finder.containers()
 
 
 @contextlib.contextmanager
-def open_all_forms(
-    settings: Settings, services: Collection[str], need: Need = Need.LOOK
-) -> Iterator[list[Backend[Any]]]:
-    """Like ``open_project``, for a command that ends services. If a project has both forms, the containers are last."""
-    with contextlib.closing(_Finder(settings, services, need, None)) as finder:
-        yield finder.all_backends()
+def open_all_forms(settings: Settings, services: Collection[str]) -> Iterator[list[Backend[Any]]]:
+    """Yield a backend for each form that a project has, for ``down``. The containers are last."""
+    with contextlib.closing(_Finder(settings, services, Need.WAKE)) as finder:
+        if finder.has_containers and finder.has_workloads:
+            yield [finder.workloads(), ContainerBackend(finder.project)]
+        else:
+            yield [finder.containers() if finder.belongs_on_engine() else finder.workloads()]
 
 
-def open_containers(settings: Settings, services: Collection[str], limit: Limit) -> ContainerBackend:
-    """Like ``open_project``, for a command that workloads cannot have."""
-    with open_project(settings, services, limit=limit) as backend:
-        assert isinstance(backend, ContainerBackend), "the limit has refused workloads"
-        return backend
+def open_containers(
+    settings: Settings, services: Collection[str], command: str, need: Need = Need.LOOK
+) -> ContainerBackend:
+    """Return the backend for a ``command``, such as ``stop``, that is refused while ``dev`` runs the project."""
+    with contextlib.closing(_Finder(settings, services, need)) as finder:
+        if finder.is_run_by_dev():
+            raise RunByDevError(command)
+        return finder.containers()
+
+
+def open_for_up(settings: Settings, services: Collection[str]) -> ContainerBackend:
+    """Return a backend that takes the project over from ``dev``, if need be, when it creates containers."""
+    with contextlib.closing(_Finder(settings, services, Need.CREATE)) as finder:
+        finder.require_containers_possible()
+        if not finder.has_workloads:
+            return ContainerBackend(finder.project)
+    from sextant._compose.convergence.takeover import Takeover
+
+    return ContainerBackend(finder.project, Takeover(finder.project, services))
 
 
 def open_session(settings: Settings) -> "BlockingSession":
@@ -88,100 +87,104 @@ def open_session(settings: Settings) -> "BlockingSession":
 
 
 def run_in_session(settings: Settings, work: Callable[["Session"], Coroutine[Any, Any, Result]]) -> Result:
-    """Run the coroutine of a command that does not depend on a project's form."""
+    """Run the coroutine of a command that does not depend on who runs a project."""
     with contextlib.closing(open_session(settings)) as cluster:
         return cluster.call(work(cluster.session))
 
 
 class _Finder:
-    def __init__(self, settings: Settings, services: Collection[str], need: Need, limit: Limit | None) -> None:
+    """Looks a project up. A restored snapshot or Docker Compose can leave it with both containers and workloads."""
+
+    def __init__(self, settings: Settings, services: Collection[str], need: Need) -> None:
         require_this_machine()
-        self._project = Project(settings)
+        self.project = Project(settings)
         self._services = services
         self._need = need
-        self._limit = limit
         self._cluster: BlockingSession | None = None
+        try:
+            self._look_up()
+        except BaseException:
+            self.close()
+            raise
 
-    def backend(self, watched: "Creation | None") -> Backend[Any]:
-        project = self._project
-        if not self._is_on_engine():
-            return self._workloads(takes_over=watched is not None)
-        if workloads := workloads_beside_containers(project):
-            return self._one_of_both_forms(workloads)
-        if watched and not self._limit and _is_watched_as_workloads(project, watched):
-            return self._workloads(takes_over=True)
-        if self._need >= Need.CREATE and project.asks_for_workloads():
-            project.output.warn("this project has containers: 'down', then 'up', moves it to Kubernetes workloads")
-        return self._containers()
+    def is_run_by_dev(self) -> bool:
+        """Whether the project has workloads, and no container that runs."""
+        return self.has_workloads and not (self.has_containers and self.project.containers(one_offs=True))
 
-    def all_backends(self) -> list[Backend[Any]]:
-        if not self._is_on_engine():
-            return [self._workloads()]
-        if workloads_beside_containers(self._project):
-            return [self._workloads(), ContainerBackend(self._project)]
-        return [self._containers()]
+    def belongs_on_engine(self) -> bool:
+        """Whether the engine has all that is left of a project. Without Compose files, that is seldom so."""
+        project = self.project
+        if self.has_workloads or not project.has_engine:
+            return False
+        return bool(self.has_containers or project.definition or project.networks() or project.volumes())
+
+    def containers(self) -> ContainerBackend:
+        project = self.project
+        if self._need is Need.CREATE:
+            self.require_containers_possible()
+        if self.has_workloads:
+            project.output.warn(
+                "this project also has workloads of 'sextant dev', which this command leaves out: "
+                "'up' removes them, and keeps their volumes"
+            )
+        if not project.definition and self._services:
+            self._require_services_of_containers()
+        self.close()
+        return ContainerBackend(project)
+
+    def workloads(self) -> Backend[Any]:
+        from sextant._compose.workloads.backend import WorkloadBackend
+
+        if not (cluster := self._cluster):
+            cluster = self._open_session()
+            cluster.call(cluster.session.find(self._services, creates=False, wakes=False, runs=False))
+        if self._services and not cluster.session.definition:
+            cluster.call(cluster.session.require(self._services))
+        return WorkloadBackend(cluster)
+
+    def require_containers_possible(self) -> None:
+        """Raise if containers cannot run the project."""
+        if not self.project.definition:
+            raise RefusalError(NO_FILE_TO_RUN)
+        if not self.project.has_engine:
+            raise NoContainersError("this machine's node has no Docker engine")
+        if self._cluster and not self.has_containers:
+            from sextant._compose.obstacles import require_no_obstacle
+
+            self._cluster.call(require_no_obstacle(self._cluster.session))
 
     def close(self) -> None:
         if cluster := self._cluster:
             self._cluster = None
             cluster.close()
 
-    def _is_on_engine(self) -> bool:
-        project, creates = self._project, self._need >= Need.CREATE
+    def _look_up(self) -> None:
+        project, creates = self.project, self._need is Need.CREATE
         if _find_containers(project, self._services):
             if project.definition and creates:
                 project.definition.require_complete(self._services)
-            return True
+            self.has_containers = True
+            self.has_workloads = _has_workloads(project)
+            return
         from sextant._compose.locating import locate
 
-        return locate(project, self._open_session(), self._services, creates=creates, wakes=self._need >= Need.WAKE)
+        cluster = self._open_session()
+        search = locate(project, cluster.session, self._services, creates=creates, wakes=self._need >= Need.WAKE)
+        self.has_workloads = cluster.call(search)
+        self.has_containers = bool(project.containers(all=True, one_offs=True))
 
     def _open_session(self) -> "BlockingSession":
-        self._cluster = open_session(self._project.settings)
-        self._cluster.session.output = self._project.output
+        self._cluster = open_session(self.project.settings)
+        self._cluster.session.output = self.project.output
         return self._cluster
 
-    def _containers(self) -> Backend[Any]:
-        self.close()
-        return ContainerBackend(self._project)
-
-    def _workloads(self, *, takes_over: bool = False) -> Backend[Any]:
-        """With ``takes_over``, the project's containers make way for the workloads once the builds have succeeded."""
-        from sextant._compose.workloads.backend import WorkloadBackend
-
-        if self._limit:
-            raise self._limit.refusal()
-        creates = self._need >= Need.CREATE
-        if not (cluster := self._cluster):
-            cluster = self._open_session()
-            cluster.call(cluster.session.find(self._services, creates=creates, wakes=False, runs=creates))
-        if self._services and not (cluster.session.definition or creates):
-            cluster.call(cluster.session.require(self._services))
-        if not takes_over:
-            return WorkloadBackend(cluster)
-        from sextant._compose.convergence.handover import hand_over
-
-        return WorkloadBackend(cluster, hand_over, _running_services(self._project))
-
-    def _one_of_both_forms(self, workloads: list[str]) -> Backend[Any]:
-        project = self._project
-        has_active_containers = bool(project.containers(one_offs=True))
-        if self._need is Need.UP or (self._need >= Need.START and not has_active_containers):
-            are_running = bool(project.containers())
-            backend = self._workloads(takes_over=are_running or self._need is Need.UP)
-            project.output.warn(
-                "this project has both workloads and containers: the containers are removed, and volumes stay"
-            )
-            if not are_running:  # running ones stay until the builds have succeeded
-                set_containers_aside(project)
-            return backend
-        if not (has_active_containers or self._limit):
-            return self._workloads()
-        project.output.warn(
-            f"this project also has {', '.join(workloads)}, which this command leaves out: "
-            "'up' keeps only those workloads, and 'down' removes both forms"
-        )
-        return self._containers()
+    def _require_services_of_containers(self) -> None:
+        containers = self.project.containers(all=True, one_offs=True)
+        known = sorted({one.service for one in containers})
+        for name in self._services:
+            if name not in known:
+                listed = ", ".join(known) or "none"
+                raise RefusalError(f"no such service: {name}\nthe project {self.project.name} has: {listed}")
 
 
 def _find_containers(project: Project, services: Collection[str]) -> bool:
@@ -198,24 +201,12 @@ def _find_containers(project: Project, services: Collection[str]) -> bool:
     return True
 
 
-def _running_services(project: Project) -> list[str]:
-    """Return the services that run as containers of either Compose. Without an engine there are none."""
-    with contextlib.suppress(NoEngineError):
-        return sorted({container.service for container in project.containers()})
-    return []
-
-
-def _is_watched_as_workloads(project: Project, watched: "Creation") -> bool:
-    """Whether a project that belongs on the engine is watched as workloads. A note then says why."""
-    from sextant._compose.watching.rules import obstacle
-
-    assert project.definition is not None, "a command that creates containers has files"
-    if project.asks_for_workloads():
-        reason = "it asks for them"
-    elif not (reason := obstacle(project, watched.chosen(project.definition))):
+def _has_workloads(project: Project) -> bool:
+    """Ask the engine, which answers sooner than the API server, whether a project has workloads."""
+    assert project.place is not None, "it has containers"
+    name, namespace = project.place
+    try:
+        return bool(project.engine.get("/sextant/workloads", {"project": name, "namespace": namespace}))
+    except EngineError as error:
+        project.output.warn(f"whether this project also has Kubernetes workloads is not known: {error}")
         return False
-    show(f"note: this project is watched as Kubernetes workloads, as {reason}", err=True)
-    if project.containers(all=True, one_offs=True):
-        change = "after the build, its containers are replaced, and their files outside volumes are set aside"
-        show(f"note: {change}; 'watch --no-up' keeps the containers", err=True)
-    return True

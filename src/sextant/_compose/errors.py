@@ -7,6 +7,7 @@ from sextant.foundation._reporting import show
 from sextant.foundation.errors import SextantError
 
 NO_FILE = "no configuration file provided: not found"
+NO_FILE_TO_RUN = f"{NO_FILE}\n'sextant dev' runs a folder that has manifests, a Dockerfile or sources"
 
 
 class RefusalError(SextantError):
@@ -19,6 +20,25 @@ class NotBuiltInError(RefusalError):
 
 class UnknownFieldError(NotBuiltInError):
     """A filter or a template names what Sextant does not know of Compose's containers or volumes."""
+
+
+class NoContainersError(RefusalError):
+    """Containers cannot run a project, although the workloads of ``dev`` can."""
+
+    def __init__(self, cause: str, alternative: str = "") -> None:
+        remedy = "'sextant dev' runs it as Kubernetes workloads" + (f". Or {alternative}" if alternative else "")
+        super().__init__(f"containers cannot run this project, as {cause}\n{remedy}")
+
+
+class RunByDevError(RefusalError):
+    """A command or flag needs containers, and the project runs as Kubernetes workloads."""
+
+    def __init__(self, subject: str) -> None:
+        super().__init__(
+            f"'{subject}' needs containers, and this project runs as the Kubernetes workloads of 'sextant dev'\n"
+            "ps, logs, port, exec, cp, run, restart and down work on those. "
+            "'sextant compose up' replaces them with containers, which get their volumes"
+        )
 
 
 class NotRunningError(RefusalError):

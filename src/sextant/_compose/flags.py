@@ -35,8 +35,6 @@ class Flag(NamedTuple):
     shows_variable: bool = False
     excludes: str = ""
     """The fields that may not be set together with this one, separated by spaces."""
-    needs_file: bool = False
-    """Whether it is refused for a project without a Compose file."""
 
     @property
     def long_name(self) -> str:
@@ -81,12 +79,6 @@ def refuse_excluded_flags(options: "DataclassInstance") -> None:
         for other in flag.excludes.split():
             if other in given:
                 raise RefusalError(f"{flag.long_name} and {given[other].long_name} are incompatible")
-
-
-def refuse_flags_that_need_a_file(options: "DataclassInstance") -> None:
-    for flag in _given_flags(options).values():
-        if flag.needs_file:
-            raise RefusalError(f"{flag.long_name} needs a Compose file")
 
 
 def _given_flags(options: "DataclassInstance") -> dict[str, Flag]:

@@ -38,8 +38,6 @@ APPROVED_HOOKS = "sextant.dev/approved-hooks"
 """On a container that needed an approval: the digests of the only hooks that may run with it."""
 AUTO_REMOVE = "sextant.dev/auto-remove"
 """On a detached one-off's pod: the next command that finds it ended deletes it."""
-ANONYMOUS_VOLUMES = "sextant.dev/anonymous-volumes"
-"""On a workload: its own anonymous volumes, of which a one-off gets new ones."""
 
 
 def have_other_settings(live: JSONObject, planned: JSONObject) -> bool:

@@ -1,4 +1,4 @@
-"""The options of a deployment of some of a Compose project's services."""
+"""The options with which some of a Compose project's services are built, and get their names reserved."""
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
@@ -30,7 +30,7 @@ class ServiceOptions(DevOptions):
         """Translate all services, so that the objects of one do not depend on which others are chosen."""
         definition = _without_others_inputs(self.define(), self.services)
         model = replace(definition.model, inactive_services={})  # Compose does not mention them
-        whole = translate_model(model, definition.boundary, is_local=is_local, is_exact=True)
+        whole = translate_model(model, definition.boundary, is_local=is_local, honours_all_build_keys=True)
         part = _part(whole, set(map(resource_name, definition.services if self.reserves_all else self.services)))
         others = definition.services.keys() - set(self.services)
         # As in Compose, what the loader says of the files is shown whichever services are chosen.

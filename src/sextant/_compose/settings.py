@@ -3,18 +3,12 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Generic, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Annotated, Generic, Self, TypeVar
 
 from sextant._compose.flags import Flag
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
-
-    from sextant._project.builds.options import DevOptions
-    from sextant._project.deploying.target import Target
-    from sextant._project.pipeline.base import ProjectPipeline
-    from sextant.client.rest import RestClient
-    from sextant.images.building.cache import BuildCache
 
 Options = TypeVar("Options", bound="DataclassInstance")
 Progress = Annotated[
@@ -23,24 +17,11 @@ Progress = Annotated[
 ]
 
 
-class Dev(Protocol):
-    """What workloads borrow from ``sextant dev``. The command line supplies it, as neither tool imports the other."""
-
-    async def watch(self, pipeline: "ProjectPipeline") -> None:
-        """Run a pipeline, and sync or run it again whenever its files change. This does not return."""
-
-    async def deploy_folder(
-        self, options: "DevOptions", target: "Target", client: "RestClient", cache: "BuildCache"
-    ) -> None:
-        """Deploy a folder that has no Compose file as ``dev`` does, and go on to watch it if the options may sync."""
-
-
 @dataclass(frozen=True, kw_only=True)
 class Settings:
     """The flags that choose the project and the form of the output."""
 
     data_dir: Path
-    dev: Dev | None = None
     files: Annotated[tuple[str, ...], Flag("-f --file", "A Compose file; repeatable.", "FILE")] = ()
     project_name: Annotated[str, Flag("-p --project-name", "The project's name.", "NAME")] = ""
     project_directory: Annotated[

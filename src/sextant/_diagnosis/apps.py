@@ -98,6 +98,12 @@ class App:
         return self.project.kind == PROJECT_KIND
 
     @property
+    def is_run_by_dev(self) -> bool:
+        """Whether it is a Compose service that runs as a workload."""
+        has_containers = any(annotation(obj, _projects.EXACT_ANNOTATION) for obj in (self.obj, *self.fronts))
+        return self.is_compose and not has_containers and self.ref.kind in ("Deployment", "Job")
+
+    @property
     def is_docker(self) -> bool:
         """Whether its user knows it as a Compose service or a Docker container, not as objects of Kubernetes."""
         return self.is_compose or self.state is not None
@@ -281,11 +287,22 @@ class App:
 
     def command(self, verb: str) -> str:
         """Return a command of Compose for it, or the counterpart."""
+        if self.is_run_by_dev:
+            return self._command_beside_dev(verb)
         if self.is_compose:
             return f"sextant compose {verb} {shlex.quote(str(self))}"
         if self.is_docker:
             return "remove it, and run it again" if " " in verb else f"docker {verb} {shlex.quote(str(self))}"
         return kubectl(verb if verb in ("logs", "exec") else "delete", self.pods[0])
+
+    def _command_beside_dev(self, verb: str) -> str:
+        """Return what does the work of a ``verb`` on workloads. ``compose up`` would replace them with containers."""
+        name = shlex.quote(str(self))
+        if verb.endswith("--force-recreate"):
+            return f"sextant compose down {name}; sextant dev --once"
+        if verb.startswith("up"):
+            return "sextant dev --once"
+        return f"sextant compose {'restart' if verb == 'start' else verb} {name}"
 
     @property
     def reset(self) -> str:

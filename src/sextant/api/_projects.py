@@ -50,8 +50,6 @@ RESTARTS_WITH_ANNOTATION = "sextant.dev/restarts-with"
 """On a workload: those that it depends on with ``restart: true``."""
 PUBLISHES_ANNOTATION = "sextant.dev/publishes"
 """On a LoadBalancer that may move to a free port: the Compose service whose port it publishes."""
-MISSING_MOUNTS_ANNOTATION = "sextant.dev/missing-mounts"
-"""On a workload that lacks a writable mount of its Compose file: why the console does not start it."""
 HOLDING_FIELDS = {"Deployment": "paused", "Job": "suspend"}
 """By kind, the field of the spec that keeps a service which is only created from getting pods."""
 SOURCES_ANNOTATION = "sources.sextant.dev/"

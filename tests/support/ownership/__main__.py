@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from sextant.foundation.clock import SystemClock
-from tests.support.ownership.machine import COMMITS, CURRENT, Releases, open_folder
+from tests.support.ownership.machine import COMMITS, CURRENT, LAST, Releases, open_folder
 from tests.support.ownership.sequence import Sequence, Setup, new_sequence
 from tests.support.ownership.steps import WEIGHTS
 
@@ -50,7 +50,7 @@ class Runner:
     def play(self, seed: int) -> None:
         """Play one sequence. A failure ends it and is printed."""
         arguments = self._arguments
-        subject = "0.4.0" if arguments.release else CURRENT
+        subject = LAST if arguments.release else CURRENT
         start = arguments.start or (subject, *COMMITS)[seed % 3]
         setup = Setup(start, subject, arguments.rootless, arguments.patience)
         count = min(arguments.length, arguments.steps - self.counts.total())

@@ -28,7 +28,9 @@ from tests.support.rootless import BECOME, OUTSIDE, USER, preparation
 
 PROJECT = "shop"
 CURRENT = "current"
-COMMITS = {"0.3.0": RELEASES["fifth"], "0.4.0": RELEASES["sixth"]}
+LAST = "0.5.0"
+COMMITS = {"0.4.0": RELEASES["sixth"], LAST: RELEASES["last"]}
+"""0.4.0 starts a second copy of a service, and so shows that the checks find one."""
 DISK_BYTES = 1 << 30  # The copy of the package that a rollback needs is made only with 512 MiB free.
 BOOT = """
 mount -t tmpfs -o size=16m none /dev/shm

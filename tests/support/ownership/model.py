@@ -1,7 +1,7 @@
 """The model of the project: what exists, what should run, and what each command does to the volumes.
 
 The contract is that a command either takes the project over, or fails, names the other copy and leaves it running.
-Every command of Sextant takes over. Docker's Compose knows only containers, so its ``up`` fails while workloads run.
+``dev`` and Sextant's ``up`` take over. Docker's Compose knows only containers, so its ``up`` fails while workloads run.
 """
 
 from dataclasses import dataclass, field
@@ -22,7 +22,6 @@ class Removal:
 
     form: str
     tool: str
-    is_by_old_release: bool
 
 
 @dataclass
@@ -85,7 +84,7 @@ class Project:
             return Expect.EITHER
         if self.has_dev_used_volumes:
             return Expect.KEPT
-        is_move = (removal.form, form) == (WORKLOADS, CONTAINERS) and not removal.is_by_old_release
+        is_move = (removal.form, form) == (WORKLOADS, CONTAINERS)
         return Expect.KEPT if is_move else Expect.EITHER
 
     def stop(self, forms: set[str]) -> None:
@@ -95,7 +94,7 @@ class Project:
         if CONTAINERS in forms:
             self.may_wake = False
 
-    def remove(self, forms: set[str], tool: str, *, is_by_old_release: bool) -> None:
+    def remove(self, forms: set[str], tool: str) -> None:
         """Note a ``down`` by a program that sees these forms."""
         self.stop(forms)
         removed = self.forms & forms
@@ -103,14 +102,14 @@ class Project:
             self.has_dev_used_volumes = None
             self.last_run = ""
         if removed:
-            self.removal = Removal(min(removed), tool, is_by_old_release)
+            self.removal = Removal(min(removed), tool)
         self.forms -= removed
         self.is_moved = self.is_moved and bool(self.forms)
 
-    def remove_with_volumes(self, ledger: Ledger, forms: set[str], tool: str, *, is_by_old_release: bool) -> None:
+    def remove_with_volumes(self, ledger: Ledger, forms: set[str], tool: str) -> None:
         """Note a ``down -v``. It must spare what a running copy uses, and may spare what a stopped one does."""
         had_containers = CONTAINERS in self.forms
-        self.remove(forms, tool, is_by_old_release=is_by_old_release)
+        self.remove(forms, tool)
         if self.running:
             return
         if self.forms:

@@ -13,10 +13,10 @@ from pathlib import Path
 from sextant.foundation.clock import SystemClock
 from tests.support.clusters import Result, until
 from tests.support.ownership import steps, writers
-from tests.support.ownership.ledger import Expect, Ledger, Volume
+from tests.support.ownership.ledger import Ledger, Volume
 from tests.support.ownership.machine import CURRENT, PROJECT, Machine, Releases, open_folder, parent_of
 from tests.support.ownership.model import CONTAINERS, DEV, DOCKER, SEXTANT, WORKLOADS, Project
-from tests.support.ownership.writers import ANONYMOUS, BOUND, NAMED, ONE_OFF, SERVICES, Witness, Writer
+from tests.support.ownership.writers import BOUND, NAMED, ONE_OFF, SERVICES, Witness, Writer
 
 FULL_DISK_SECONDS = 2
 _CLOCK = SystemClock()
@@ -67,7 +67,6 @@ class Sequence:
             "restore-backup": self._restore_backup,
             "upgrade": self._upgrade,
             "rollback": self._rollback,
-            "forced-rollback": partial(self._rollback, "--force"),
             "kill-control-plane": partial(self._kill_system, "control-plane"),
             "kill-node": partial(self._kill_system, "node"),
             "kill-supervisor": partial(self._kill_system, "supervisor"),
@@ -92,9 +91,18 @@ class Sequence:
         return self.machine.release != self.setup.subject
 
     def forms_seen_by(self, tool: str) -> set[str]:
-        if tool == DOCKER:
-            return {CONTAINERS}
-        return {WORKLOADS} if self.machine.release == "0.3.0" else {WORKLOADS, CONTAINERS}
+        return {CONTAINERS} if tool == DOCKER else {WORKLOADS, CONTAINERS}
+
+    @property
+    def makes_workloads(self) -> bool:
+        """Whether ``compose`` is that of a release in which it made and kept workloads."""
+        return self.machine.release != CURRENT
+
+    @property
+    def is_left_to_dev(self) -> bool:
+        """Whether ``compose`` refuses ``start`` and ``stop``."""
+        project = self.project
+        return not self.makes_workloads and WORKLOADS in project.forms and project.running != CONTAINERS
 
     @property
     def replay_command(self) -> str:
@@ -162,8 +170,6 @@ class Sequence:
 
     def _running_form(self) -> str:
         """Ask the engine whether it runs containers. If it runs none, the writers are workloads."""
-        if self.machine.release == "0.3.0":
-            return WORKLOADS
         states = [container["State"] for container in self.machine.engine.ok("GET", "/containers/json")]
         return CONTAINERS if "running" in states else WORKLOADS
 
@@ -193,18 +199,17 @@ class Sequence:
         assert result.code == 0, f"Docker's Compose failed: {result.out}{result.err}"
 
     def _started_by_sextant(self, form: str, tool: str = SEXTANT) -> None:
-        visible = self.forms_seen_by(SEXTANT)
-        is_blind_to_containers = CONTAINERS in self.project.forms - visible
         self.project.start(self.ledger, form, tool)
-        if is_blind_to_containers:
-            self.ledger.expect(Expect.EITHER, *ANONYMOUS)
-            self.project.has_dev_used_volumes = None
-        else:
-            self.project.forms = {form}
+        self.project.forms = {form}
 
     def _form_of_sextants_choice(self) -> str:
-        """A project that has both forms is its workloads."""
-        return WORKLOADS if WORKLOADS in self.project.forms or self.machine.release == "0.3.0" else CONTAINERS
+        return WORKLOADS if self.makes_workloads and WORKLOADS in self.project.forms else CONTAINERS
+
+    def _check_left_to_dev(self, verb: str) -> None:
+        refusal = self.machine.sextant("compose", verb)
+        assert refusal.code == 1, f"{verb} was not refused"
+        assert "workloads of 'sextant dev'" in refusal.err, refusal.err
+        self._check_left_running()
 
     def _sextant_up(self) -> None:
         self._compose(SEXTANT, "up", "-d")
@@ -213,6 +218,9 @@ class Sequence:
 
     def _sextant_start(self) -> None:
         """Running containers stay, also beside stopped workloads. One may wake just before the command looks."""
+        if self.is_left_to_dev:
+            self._check_left_to_dev("start")
+            return
         self._compose(SEXTANT, "start")
         has_woken = self.project.may_wake and self._running_form() == CONTAINERS
         if has_woken or self.project.running == CONTAINERS:
@@ -230,7 +238,7 @@ class Sequence:
 
     def _has_only_containers_from_after_a_snapshot(self) -> bool:
         """A restore keeps such containers, stopped, though the restored project has no form."""
-        if self.project.forms or self.machine.release == "0.3.0":
+        if self.project.forms:
             return False
         return bool(self.machine.engine.ok("GET", "/containers/json", all=1))
 
@@ -266,12 +274,15 @@ class Sequence:
             self.project.start(self.ledger, CONTAINERS, DOCKER)
 
     def _stop(self, tool: str) -> None:
+        if tool == SEXTANT and self.is_left_to_dev:
+            self._check_left_to_dev("stop")
+            return
         self._compose_succeeds(tool, "stop")
         self.project.stop(self.forms_seen_by(tool))
 
     def _down(self, tool: str) -> None:
         self._compose_succeeds(tool, "down")
-        self.project.remove(self.forms_seen_by(tool), tool, is_by_old_release=self.is_old)
+        self.project.remove(self.forms_seen_by(tool), tool)
 
     def _down_with_volumes(self, tool: str) -> None:
         if tool == DOCKER and WORKLOADS in self.project.forms:  # It may fail at the volume that the workloads use.
@@ -281,7 +292,7 @@ class Sequence:
         else:
             self._compose_succeeds(tool, "down", "-v")
         self._collect()
-        self.project.remove_with_volumes(self.ledger, self.forms_seen_by(tool), tool, is_by_old_release=self.is_old)
+        self.project.remove_with_volumes(self.ledger, self.forms_seen_by(tool), tool)
 
     def _run(self, tool: str) -> None:
         """Write one record from a one-off container, which shares the volume with the service."""
@@ -347,31 +358,13 @@ class Sequence:
         self.machine.succeed("upgrade")
         self.project.restart_engine(self.ledger)
 
-    def _rollback(self, *flags: str) -> None:
-        """0.3.0 does not know containers, so the way there names the project, and stops its containers or refuses."""
-        result = self.machine.sextant("upgrade", "--rollback", *flags)
-        said = result.out + result.err
-        loses_engine = self.way_back == "0.3.0"
-        may_refuse = loses_engine and not flags
-        if result.code:
-            assert may_refuse, f"the rollback failed: {said}"
-            assert PROJECT in said, f"the rollback failed, and did not name the project: {said}"
-            if self.project.running:
-                self._check_left_running()
-            return
+    def _rollback(self) -> None:
+        self.machine.succeed("upgrade", "--rollback")
         self.machine.release = self.way_back
         self.way_back = ""
-        if not loses_engine:
-            self.project.restart_engine(self.ledger)
-            return
-        if self.project.running == CONTAINERS:
-            assert PROJECT in said, f"the rollback did not name the project of containers: {said}"
-        self.project.stop({CONTAINERS})
+        self.project.restart_engine(self.ledger)
 
     # ---------------------------------------------------------------------------------------------------------- faults
-    def _engine_restarted(self) -> None:
-        if self.machine.release != "0.3.0":
-            self.project.restart_engine(self.ledger)
 
     def _kill_system(self, name: str) -> None:
         self.machine.kill(self.machine.system(name))
@@ -381,7 +374,7 @@ class Sequence:
             self.machine.system(name)
         self.machine.wait_until_ready()
         if name != "control-plane":
-            self._engine_restarted()
+            self.project.restart_engine(self.ledger)
 
     def _victim(self) -> Writer:
         """Look again: the engine repeats a start that the node's end has interrupted, also if its process runs."""
@@ -405,7 +398,7 @@ class Sequence:
     def _reboot(self) -> None:
         self.machine.reboot()
         self.project.has_crashed = True
-        self._engine_restarted()
+        self.project.restart_engine(self.ledger)
 
     def _fill_disk(self, *, with_crash: bool) -> None:
         """Keep the disk full for a while, as the cluster gives up a reserve when it notices."""
@@ -419,7 +412,7 @@ class Sequence:
             time.sleep(0.02)
         self.machine.free_disk()
         self.machine.wait_until_ready()
-        self._engine_restarted()
+        self.project.restart_engine(self.ledger)
 
 
 @contextlib.contextmanager

@@ -3,7 +3,7 @@
 import random
 from typing import TYPE_CHECKING
 
-from tests.support.ownership.model import CONTAINERS, DOCKER, SEXTANT, WORKLOADS
+from tests.support.ownership.model import CONTAINERS, WORKLOADS
 
 if TYPE_CHECKING:
     from tests.support.ownership.sequence import Sequence
@@ -32,7 +32,6 @@ WEIGHTS = {
     "restore-backup": 3,
     "upgrade": 20,
     "rollback": 5,
-    "forced-rollback": 5,
     "kill-control-plane": 0.7,
     "kill-node": 1.5,
     "kill-supervisor": 0.7,
@@ -45,8 +44,6 @@ WEIGHTS = {
 CRASHES = {"kill-monitor", "kill-service", "crash-on-full-disk"}
 # As in Docker, a service cannot start again while its bind mounts name a folder that has gone.
 AFTER_A_MOVE = {"sextant-up", "sextant-down", "docker-up", "docker-down", "dev", "to-workloads"}
-WRONG_IN_OLD_RELEASES = {"move", "to-containers", "restore-first-snapshot", "restore-last-snapshot", "restore-backup"}
-WRONG_IN_OLD_RELEASES |= {"crash-on-full-disk", "full-disk"}
 
 
 def draw(generator: random.Random, sequence: "Sequence") -> str:
@@ -61,13 +58,13 @@ def is_possible(step: str, sequence: "Sequence") -> bool:
     project = sequence.project
     if project.is_moved and step not in AFTER_A_MOVE:
         return False
-    if sequence.is_old and not _suits_old_release(step, sequence):
-        return False
+    if step in ("sextant-start", "sextant-stop") and sequence.is_left_to_dev and project.may_wake:
+        return False  # whether it is refused depends on whether a container has woken
     if step in CRASHES:
         return bool(project.running)
     conditions = {
-        "sextant-start": bool(project.forms & sequence.forms_seen_by(SEXTANT)),
-        "sextant-stop": bool(project.forms & sequence.forms_seen_by(SEXTANT)),
+        "sextant-start": bool(project.forms),
+        "sextant-stop": bool(project.forms),
         "docker-start": CONTAINERS in project.forms or project.running == WORKLOADS,
         "docker-stop": bool(project.forms),
         "to-containers": WORKLOADS in project.forms,
@@ -76,24 +73,6 @@ def is_possible(step: str, sequence: "Sequence") -> bool:
         "restore-backup": bool(sequence.backups),
         "upgrade": sequence.is_old,
         "rollback": bool(sequence.way_back),
-        "forced-rollback": sequence.way_back == "0.3.0",
+        "to-workloads": sequence.makes_workloads,
     }
     return conditions.get(step, True)
-
-
-def _suits_old_release(step: str, sequence: "Sequence") -> bool:
-    """Leave out the orders that only an earlier release gets wrong, and the commands that it lacks."""
-    project = sequence.project
-    has_engine = sequence.machine.release != "0.3.0"
-    if step in WRONG_IN_OLD_RELEASES:
-        return False
-    if step.startswith("docker-"):
-        return has_engine and SEXTANT not in project.tools
-    if not step.startswith(("sextant-", "dev", "to-")):
-        return True
-    if DOCKER in project.tools:
-        return False
-    if step == "to-workloads":
-        return has_engine and CONTAINERS not in project.forms
-    is_move_to_containers = step == "sextant-up" and project.removal and project.removal.form == WORKLOADS
-    return not (has_engine and is_move_to_containers)

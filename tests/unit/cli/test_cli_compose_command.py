@@ -62,7 +62,6 @@ def compose(line):
     [
         ("up --dry-run", "unknown flag: --dry-run"),
         ("--context prod down", "unknown flag: --context"),
-        ("pause", "does not support the command pause"),
         ("up -d --exit-code-from web", "--detach and --exit-code-from are incompatible"),
         ("up --build=maybe", 'invalid argument "maybe" for "--build"'),
         ("start", "has no container to start"),
@@ -164,14 +163,6 @@ def test_a_project_may_use_its_repository_but_not_the_home_directory(folder, mon
     assert load_definition(Choice()).boundary.root == folder.parent
     monkeypatch.setenv("HOME", str(folder.parent))
     assert load_definition(Choice()).boundary.root == folder
-
-
-def test_the_config_hash_follows_the_image_and_the_secrets():
-    definition = load_definition(Choice())
-    first = definition.config_hash("web", "a")
-    assert first == load_definition(Choice()).config_hash("web", "a") != definition.config_hash("web", "b")
-    Path("key").write_text("new")
-    assert definition.config_hash("web", "a") != first
 
 
 def test_a_project_is_its_name_in_its_folder_unless_it_is_named(folder):

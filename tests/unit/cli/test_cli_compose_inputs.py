@@ -51,7 +51,7 @@ def test_config_of_a_service_has_only_its_resources():
 
 async def test_pull_renews_latest_and_fails_for_an_image_that_can_be_built(monkeypatch):
     definition = define("services: {a: {image: a, build: .}, b: {image: 'b:1'}}")
-    session = AsyncMock(definition=definition, output=Mock(is_quiet=False))
+    session = AsyncMock(open=AsyncMock(return_value=definition), output=Mock(is_quiet=False))
     monkeypatch.setattr(pull, "try_pulls", AsyncMock(side_effect=lambda _, images: {one: one for one in images}))
     with pytest.raises(RefusalError, match=r"^a$"):
         await pull._pull(session, pull.PullOptions(policy="missing"))

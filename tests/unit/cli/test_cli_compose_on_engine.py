@@ -147,10 +147,6 @@ async def test_a_silent_engine_with_containers_is_not_taken_for_none(tmp_path, m
         await _finds_engine(session, is_starting=False)
 
 
-def test_a_flag_that_needs_the_engine_says_how_to_get_there():
-    assert "--privileged\n'up' starts" in compose("exec --privileged web x").stderr
-
-
 def test_config_keeps_extensions_and_can_leave_variables(tmp_path):
     (tmp_path / "shop/compose.yaml").write_text(
         'x-a: [[1, {b: " c\\n \\n\\n"}], {}]\n'

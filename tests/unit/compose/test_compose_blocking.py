@@ -13,7 +13,6 @@ from sextant._compose.errors import RefusalError
 from sextant._compose.settings import Settings
 from sextant._compose.signals import handling
 from sextant._compose.threads import Background
-from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
 
 
 @pytest.fixture
@@ -61,24 +60,6 @@ def test_a_feed_yields_its_items_and_then_the_error_of_a_task_group(cluster):
     assert next(items) == "first"
     with pytest.raises(RefusalError, match="gone"):
         next(items)
-
-
-def test_a_deployment_learns_how_its_start_has_ended(cluster):
-    offer, steps = PendingStart([], (), None), []
-
-    async def deploy(start):
-        try:
-            await start(offer)
-        except RefusalError:
-            steps.append("holds the rest")
-            raise
-        return ["withheld"]
-
-    good, bad = (SuspendedDeployment(cluster, deploy) for _ in range(2))
-    assert (good.pending(), good.resume(), bad.pending(), steps) == (offer, ["withheld"], offer, [])
-    with pytest.raises(RefusalError, match="unhealthy"):
-        bad.resume(RefusalError("unhealthy"))
-    assert steps == ["holds the rest"]
 
 
 @pytest.mark.timeout(20)

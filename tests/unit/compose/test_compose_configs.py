@@ -338,13 +338,10 @@ def test_a_workload_with_a_read_only_folder_of_secrets_needs_no_token(project):
     assert [one["spec"].get("automountServiceAccountToken") for one in templates] == [False, None]
 
 
-@pytest.mark.parametrize(
-    ("is_exact", "remedy"), [(False, "'sextant dev --docker' can"), (True, "'sextant compose up' can, after a 'down'")]
-)
-def test_the_refusal_of_a_workloads_isolation_names_the_command_in_use(project, is_exact, remedy):
+def test_the_refusal_of_a_workloads_isolation_names_a_way_to_containers(project):
     model = project.define("", "networks: {default: {internal: true}}").model
-    translation = translate_model(model, is_exact=is_exact)
-    with pytest.raises(DevError, match=f"all internal: .*{remedy}$"):
+    translation = translate_model(model)
+    with pytest.raises(DevError, match=r"all internal: .*'sextant dev --docker' can$"):
         require_demands(translation, translation.objects, is_local=True)
 
 

@@ -28,7 +28,7 @@ class Both:
         plan = plan_project(definition, Place("shop", "dev-shop", folder.parent / "data"), ["a"])
         self.fields = plan.services["a"].config | plan.services["a"].host_config
         self.container_warnings = plan.warnings
-        translation = translate_model(definition.model, definition.boundary, is_exact=True)
+        translation = translate_model(definition.model, definition.boundary)
         self.pod = translation.objects[0]["spec"]["template"]["spec"]
         self.workload_warnings = translation.warnings
         self.unmet_by_workload = [one.key for one in translation.unmet]

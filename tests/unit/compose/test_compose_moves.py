@@ -31,10 +31,11 @@ def test_an_unreadable_file_is_refused_with_a_remedy(tmp_path, text):
 
 
 @pytest.mark.parametrize("text", UNREADABLE)
-async def test_an_unreadable_file_does_not_keep_down_from_stopping_workloads(tmp_path, monkeypatch, text):
+async def test_an_unreadable_file_does_not_keep_down_from_stopping_workloads(tmp_path, text):
     project = project_with(text, tmp_path)
-    described = {"db": moves.FormerService("db", {})}
-    monkeypatch.setattr(removing, "_describe_for_containers", AsyncMock(return_value=described))
+    workload = {"metadata": {"name": "db"}, "spec": {"template": {"spec": {"containers": [{}]}}}}
+    project.all_services = AsyncMock(return_value=[SimpleNamespace(name="db", workload=workload)])
+    project.client = SimpleNamespace(list=AsyncMock(return_value={"items": []}))
     await removing.prepare_move(project, TakeDown((), deletes_volumes=False, images=""))
     (warning,) = project.output.warnings
     assert warning.startswith("containers will not get the host names")

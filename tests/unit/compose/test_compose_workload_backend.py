@@ -1,7 +1,6 @@
 """What the backend of workloads makes of pods that come and go while a command runs."""
 
 import contextlib
-import json
 import threading
 from itertools import count
 from types import SimpleNamespace
@@ -13,16 +12,15 @@ from sextant._compose.cluster.blocking import BlockingSession
 from sextant._compose.cluster.session import Session
 from sextant._compose.commands import up
 from sextant._compose.commands.attached import AttachedUp
-from sextant._compose.creation import Creation
-from sextant._compose.definition import load_definition
 from sextant._compose.errors import RefusalError
 from sextant._compose.labels import AUTO_REMOVE
 from sextant._compose.settings import Settings
 from sextant._compose.steps.starting import Starter
-from sextant._compose.workloads import deploying, logs
 from sextant._compose.workloads.backend import WorkloadBackend
 from sextant._compose.workloads.one_offs import OneOff, one_off_pod
 from sextant._project.records import Record
+from sextant._project.sync.paths import SUPERVISOR
+from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import services_of
 from sextant.foundation.clock import SystemClock
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of
@@ -90,53 +88,14 @@ def cluster(node):
         yield cluster
 
 
-def test_an_attached_up_of_manifests_prints_and_counts_a_run_that_ended_during_the_deployment(
-    node, cluster, monkeypatch, capfd
-):
-    async def deploy_folder(*_, **__):
-        node.make_pod(ended("first", 3))
-
-    async def copy_log(_client, _namespace, _name, query, write):
-        if "tailLines" not in dict(query) and dict(query)["stream"] != "Stderr":
-            write([b"the first line"])
-
-    monkeypatch.setattr(deploying, "deploy_folder", deploy_folder)
-    monkeypatch.setattr(logs, "copy_log", copy_log)
-    backend, options = WorkloadBackend(cluster), up.UpOptions(exit_code_from="web")
-    monkeypatch.setattr(backend, "stop", lambda *_: None)
-    assert AttachedUp(backend, options, backend.create(options)).run() == 3
-    assert "| the first line" in capfd.readouterr().out
-
-
-def test_a_running_container_of_an_inactive_profile_goes_on_as_a_workload(node, cluster, tmp_path, monkeypatch):
-    services = {"web": {"image": "x"}, **{name: {"image": "x", "profiles": [name]} for name in ("admin", "unused")}}
-    (tmp_path / "compose.yaml").write_text(json.dumps({"services": services}))
-    node.definition = load_definition(node.choice)
-    deployed = {}
-
-    async def deploy(session, names, *_):
-        deployed.update({name: session.definition.services[name].get("deploy") for name in names})
-
-    monkeypatch.setattr(deploying, "deploy", deploy)
-    WorkloadBackend(cluster, inherited=["admin", "orphan"]).create(Creation(scale=("web=2",)))
-    assert list(deployed) == ["web", "admin"]
-    assert deployed["web"] == {"replicas": 2}
-
-
-def test_wait_has_the_exit_code_of_a_one_off_that_is_to_be_removed(node, cluster):
-    one_off = OneOff("once", "token", is_attached=False, is_removed=True)
-    node.make_pod(running("first"), one_off_pod(node.workload, one_off))
-    node.later = [ended("first", 7)]
-    backend = WorkloadBackend(cluster)
-    assert backend.wait(*backend.containers(one_offs=True)) == 7
-
-
-def test_wait_for_a_restarting_container_ends_with_its_next_run(node, cluster):
-    last = {"lastState": ended("first", 1)["state"]}
-    node.make_pod({"containerID": "cri://first", "state": {"waiting": {"reason": "CrashLoopBackOff"}}} | last)
-    node.later = [running("second") | last, ended("second", 0) | last]
-    backend = WorkloadBackend(cluster)
-    assert backend.wait(*backend.containers()) == 0
+def test_a_one_off_gets_new_anonymous_volumes_and_no_supervisor(tmp_path):
+    options = options_of(tmp_path / "shop", "db: {image: x, volumes: [/v, 'data:/named']}", "volumes: {data: }")
+    workload = objects_of(options)["deployment/db"]
+    workload["spec"]["template"]["spec"]["containers"][0] |= {"command": [*SUPERVISOR, "init"], "args": ["serve"]}
+    own, other = (one_off_pod(workload, OneOff("once", "token", command)) for command in ((), ["ls"]))
+    assert claims_of(own) == {"shop-data"}
+    processes = [[pod["spec"]["containers"][0].get(key) for key in ("command", "args")] for pod in (own, other)]
+    assert processes == [[["serve"], None], [None, ["ls"]]]
 
 
 def test_a_cancelled_starter_stops_polling(node, cluster):
@@ -162,7 +121,7 @@ def test_up_with_watch_tells_of_a_failure_to_print_and_tries_again(node, cluster
     backend = WorkloadBackend(cluster)
     monkeypatch.setattr(up, "_RECONNECT_SECONDS", 0.01)
     monkeypatch.setattr(backend, "follow", lambda *_: SimpleNamespace(exits=exits))
-    monkeypatch.setattr(backend, "watch", lambda *_, **__: has_retried.wait(10))
+    backend.watch = lambda *_, **__: has_retried.wait(10)
     up._watch_attached(backend, up.UpOptions(watch=True))
     assert has_retried.is_set()
     assert "the server is busy" in capsys.readouterr().err
@@ -172,7 +131,7 @@ def test_an_interrupted_up_with_watch_stops_a_pod_that_has_yet_to_start(node, cl
     node.make_pod({"state": {"waiting": {"reason": "ContainerCreating"}}})
     backend, stopped = WorkloadBackend(cluster), []
     monkeypatch.setattr(backend, "follow", Mock(return_value=SimpleNamespace(exits=lambda **_: [])))
-    monkeypatch.setattr(backend, "watch", Mock(side_effect=KeyboardInterrupt))
+    backend.watch = Mock(side_effect=KeyboardInterrupt)
     monkeypatch.setattr(backend, "stop", lambda service, _: stopped.append(service.name))
     with pytest.raises(KeyboardInterrupt):
         up._watch_attached(backend, up.UpOptions(watch=True))
@@ -183,9 +142,9 @@ def test_a_second_interruption_of_up_with_watch_kills(node, cluster, monkeypatch
     node.make_pod(running("first"))
     backend, killed = WorkloadBackend(cluster), []
     monkeypatch.setattr(backend, "follow", Mock(return_value=SimpleNamespace(exits=lambda **_: [])))
-    monkeypatch.setattr(backend, "watch", Mock(side_effect=KeyboardInterrupt))
+    backend.watch = Mock(side_effect=KeyboardInterrupt)
     monkeypatch.setattr(up, "stop_services", Mock(side_effect=KeyboardInterrupt))
-    monkeypatch.setattr(backend, "kill", lambda containers, _: killed.extend(one.id for one in containers))
+    backend.kill = lambda containers, _: killed.extend(one.id for one in containers)
     with pytest.raises(KeyboardInterrupt):
         up._watch_attached(backend, up.UpOptions(watch=True))
     assert killed == ["first"]
@@ -194,6 +153,6 @@ def test_a_second_interruption_of_up_with_watch_kills(node, cluster, monkeypatch
 def test_a_forced_stop_without_services_of_its_own_kills_no_other(node, cluster, monkeypatch):
     node.make_pod(running("first"))
     backend, killed = WorkloadBackend(cluster), []
-    monkeypatch.setattr(backend, "kill", lambda containers, _: killed.extend(containers))
+    backend.kill = lambda containers, _: killed.extend(containers)
     AttachedUp(backend, up.UpOptions(services=("scaled-to-zero",)), backend.services())._kill()
     assert killed == []

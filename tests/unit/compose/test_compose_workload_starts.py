@@ -14,7 +14,6 @@ from sextant._compose.steps.restarting import restart_services
 from sextant._compose.steps.starting import Starter
 from sextant._compose.workloads import lifecycle
 from sextant._compose.workloads.backend import WorkloadBackend
-from sextant._compose.workloads.pending import PendingStart
 from sextant.api._projects import services_of
 from sextant.foundation.errors import SextantError
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of
@@ -52,8 +51,8 @@ class FakeNode(Session):
 
 @pytest.fixture
 def up(tmp_path, monkeypatch):
-    """Start web after db, and return the services in the order in which they were applied."""
-    monkeypatch.setattr(lifecycle, "start_service", AsyncMock(side_effect=AssertionError("it runs twice")))
+    """Start web after db, and return the services that have started."""
+    monkeypatch.setattr(lifecycle, "start_service", AsyncMock())
 
     def run(db, dependency, status, later=None, wait_seconds=None, restarts=False):
         services = f"db: {{image: x, {db}}}, web: {{image: x, depends_on: {{db: {{{dependency}}}}}}}"
@@ -62,13 +61,12 @@ def up(tmp_path, monkeypatch):
         node = FakeNode(tmp_path, workloads, status, later)
         with contextlib.closing(BlockingSession(node)) as cluster:
             backend = WorkloadBackend(cluster)
+            for name in workloads:
+                cluster.call(node.apply(name))
             if restarts:
-                for name in workloads:
-                    cluster.call(node.apply(name))
                 restart_services(backend, (), None)
             else:
-                backend._pending = pending = PendingStart(services_of(list(workloads.values()), []), (), node.apply)
-                Starter(backend, backend._as_services(pending.services)).start(wait_seconds)
+                Starter(backend, backend.services()).start(wait_seconds)
         return list(node.pods)
 
     return run
@@ -111,7 +109,6 @@ def test_a_container_that_does_not_come_back_fails_with_its_reason(up, monkeypat
 
 def test_a_restart_passes_an_unhealthy_dependency_unless_it_restarts_with_that(up, monkeypatch):
     monkeypatch.setattr(lifecycle, "stop_service", AsyncMock())
-    monkeypatch.setattr(lifecycle, "save_unkept_files", AsyncMock())
     assert up(CHECK, "condition: service_healthy", RUNNING, restarts=True) == ["db", "web"]
     with pytest.raises(SextantError, match="is unhealthy"):
         up(CHECK, "condition: service_healthy, restart: true", RUNNING, restarts=True)

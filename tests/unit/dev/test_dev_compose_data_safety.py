@@ -10,10 +10,9 @@ import pytest
 from sextant._compose.link import containers
 from sextant._project.compose_file.loading import load_model
 from sextant._project.errors import DevError
-from sextant._project.records import Record
 from sextant._project.sources.boundary import Boundary
 from sextant._project.sync import supervisor
-from sextant._project.workloads.requirements import require_demands, require_mounts_of_existing
+from sextant._project.workloads.requirements import require_demands
 from sextant._project.workloads.translation import translate_model
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
@@ -104,44 +103,6 @@ def test_no_implied_mount_replaces_one_that_is_named(project):
     assert project.mounts()["/app/.git"] == project.mounts()["/dev/shm"] == claim
 
 
-def test_an_existing_service_starts_without_the_flag_only_if_it_has_its_mount(project):
-    def start(**created_with):
-        project.read("a: {image: x, volumes: ['../outside:/data']}", **created_with)
-        boundary = Boundary.of(project.root)
-        model = load_model([project.root / "compose.yaml"], {}, boundary)
-        require_mounts_of_existing(model, boundary, [SimpleNamespace(name="a", workload=project["deployment/a"])])
-
-    start(allowed=[project.root.parent / "outside"])
-    with pytest.raises(DevError, match="a was created without its mount at /data"):
-        start()
-
-
-async def test_docker_restart_checks_the_projects_files_from_any_folder(project, monkeypatch):
-    project.read("a: {image: x, volumes: ['../outside:/data']}")
-    file, warnings = project.root / "compose.yaml", []
-    session = SimpleNamespace(
-        record=Record("shop", "default", str(project.root), compose_name="shop", compose_files=(str(file),)),
-        services=AsyncMock(return_value=[SimpleNamespace(name="a", workload=project["deployment/a"])]),
-        output=SimpleNamespace(warn=warnings.append),
-    )
-    monkeypatch.setattr(
-        containers, "open_container", AsyncMock(return_value=SimpleNamespace(service="a", is_one_off=False))
-    )
-    with pytest.raises(DevError, match="a was created without its mount at /data"):
-        await containers._start(session, "shop-a-1", stops_first=True)
-    file.unlink()
-    await containers._require_mounts(session, "a")
-    assert "the mounts of a are not checked" in warnings[0]
-
-
-async def test_docker_stop_first_saves_the_files_that_a_stop_would_delete(monkeypatch):
-    steps = AsyncMock()
-    for name in ("_alone", "save_unkept_files", "stop_service"):
-        monkeypatch.setattr(containers, name, getattr(steps, name))
-    steps.save_unkept_files.side_effect = DevError("the disk is full")
-    with pytest.raises(DevError, match="full"):
-        await containers._stop(SimpleNamespace(client=None), SimpleNamespace(is_one_off=False), None)
-    steps.stop_service.assert_not_called()
 
 
 @pytest.mark.parametrize(("keys", "to_stop", "to_restart"), [("", 10, "10"), ("stop_grace_period: 1m", 60, "20")])

@@ -26,10 +26,10 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 
 
-def options_of(folder, services="db: {image: x}", rest="", *, is_exact=True):
+def options_of(folder, services="db: {image: x}", rest="", *, for_containers=False):
     folder.mkdir(exist_ok=True)
     (folder / "compose.yaml").write_text(f"services: {{{services}}}\n{rest}")
-    return DevOptions(folder, folder.name, is_exact=is_exact)
+    return DevOptions(folder, folder.name, for_containers=for_containers)
 
 
 def objects_of(options):
@@ -40,26 +40,25 @@ def objects_of(options):
 
 
 @pytest.mark.parametrize(
-    ("keys", "annotation", "in_dev", "in_compose"),
+    ("keys", "annotation", "expected"),
     [
-        ("", "restart", "no", "no"),
-        ("restart: 'no'", "restart", "no", "no"),
-        ("restart: 'on-failure:3'", "restart", "on-failure:3", "on-failure:3"),
-        ("restart: unless-stopped", "restart", None, None),
-        ("ports: [80]", "probe-until-ready", "true", None),
-        ("healthcheck: {test: x, interval: 2s, retries: 5, start_period: 7s}", "unhealthy-after", None, "17"),
-        ("ulimits: {core: 0, nofile: {soft: 1, hard: 2}}", "ulimits", *["core=0:0,nofile=1:2"] * 2),
+        ("", "restart", "no"),
+        ("restart: 'no'", "restart", "no"),
+        ("restart: 'on-failure:3'", "restart", "on-failure:3"),
+        ("restart: unless-stopped", "restart", None),
+        ("ports: [80]", "probe-until-ready", "true"),
+        ("healthcheck: {test: x, interval: 2s, retries: 5, start_period: 7s}", "unhealthy-after", None),
+        ("ulimits: {core: 0, nofile: {soft: 1, hard: 2}}", "ulimits", "core=0:0,nofile=1:2"),
     ],
 )
-def test_what_the_node_is_asked_for(tmp_path, keys, annotation, in_dev, in_compose):
-    for is_exact, expected in ((False, in_dev), (True, in_compose)):
-        workload = objects_of(options_of(tmp_path, f"a: {{image: x, {keys}}}", is_exact=is_exact))["deployment/a"]
-        assert workload["spec"]["template"]["metadata"]["annotations"].get(f"sextant.dev/{annotation}") == expected
+def test_what_the_node_is_asked_for(tmp_path, keys, annotation, expected):
+    workload = objects_of(options_of(tmp_path, f"a: {{image: x, {keys}}}"))["deployment/a"]
+    assert workload["spec"]["template"]["metadata"]["annotations"].get(f"sextant.dev/{annotation}") == expected
 
 
 def test_another_cluster_names_each_service_that_it_restarts_unasked_and_refuses_a_limit(tmp_path):
     services = "web: {image: x}, db: {image: x, restart: always}, once: {image: x, restart: 'no'}"
-    translation = options_of(tmp_path, services, is_exact=False).contents(is_local=False).compose
+    translation = options_of(tmp_path, services).contents(is_local=False).compose
     note = "unlike in Compose, a service without 'restart' runs again when it ends (web)"
     assert restart_notes(translation, translation.objects, None) == [note]
     assert [(one.service, one.key) for one in translation.unmet] == [("once", "restart")]
@@ -82,20 +81,18 @@ def test_a_port_that_the_file_names_is_given_or_refused(tmp_path, monkeypatch, w
 
 
 @pytest.mark.parametrize("written", ["8100:80", "8100:80/udp"])
-@pytest.mark.parametrize("is_exact", [False, True])
-def test_under_dev_a_renamed_service_keeps_its_port(tmp_path, monkeypatch, written, is_exact):
+def test_under_dev_a_renamed_service_keeps_its_port(tmp_path, monkeypatch, written):
     monkeypatch.setattr(ports, "require_free", lambda *_: None)
     monkeypatch.setattr(ports, "_is_free_for_udp", lambda _: True)
 
     def deploy(name, live):
-        options = options_of(tmp_path / "shop", f"{name}: {{image: x, ports: ['{written}']}}", is_exact=is_exact)
+        options = options_of(tmp_path / "shop", f"{name}: {{image: x, ports: ['{written}']}}")
         objects = list(objects_of(options).values())
         ports.expose(objects, {}, ports.LocalPorts(live, "shop"), None)
         return [obj for obj in objects if obj["spec"].get("type") == "LoadBalancer"]
 
     first = deploy("web", [])
-    with pytest.raises(DevError, match="site cannot be published") if is_exact else nullcontext():
-        assert deploy("site", first)[0]["spec"]["ports"][0]["port"] == 8100
+    assert deploy("site", first)[0]["spec"]["ports"][0]["port"] == 8100
 
 
 def low_services(folder, written):
@@ -188,7 +185,7 @@ def test_dev_keeps_out_other_projects_and_the_services_that_share_no_network(tmp
         "db: {image: x, networks: [back], ports: ['6543:5432']}, web: {image: x}, "
         "api: {image: x, networks: [back, default], ports: ['8000:80']}, edge: {image: x, networks: [proxy, default]}"
     )
-    objects = objects_of(options_of(tmp_path, services, "networks: {back: , proxy: {name: proxy}}", is_exact=False))
+    objects = objects_of(options_of(tmp_path, services, "networks: {back: , proxy: {name: proxy}}"))
     policies = db, api, edge = [objects[f"networkpolicy/{name}-networks"] for name in ("db", "api", "edge")]
     assert [isolation.separates_services(policy) for policy in policies] == [True, False, True]
     node = {
@@ -229,15 +226,16 @@ async def test_only_a_new_project_that_shares_no_volume_gets_a_namespace_of_its_
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         client = cluster.client()
 
-        async def place(name, *text, **options):
-            record, _ = await Placer(client, options_of(tmp_path / name, *text, **options), "default").place()
+        async def place(name, *text, for_containers=True):
+            options = options_of(tmp_path / name, *text, for_containers=for_containers)
+            record, _ = await Placer(client, options, "default").place()
             return record.namespace
 
         assert await place("shop", "db: {image: x}", "name: my_store") == "dev-shop"
         assert await find_project(client, tmp_path, "my_store") == await find_project(client, tmp_path / "shop")
         assert (await find_project(client, tmp_path / "shop")).namespace == "dev-shop"
         assert await find_project(client, tmp_path / "elsewhere/shop") is None
-        assert await place("shop", is_exact=False) == "dev-shop"
+        assert await place("shop", for_containers=False) == "dev-shop"
         assert await place("proxy", "a: {image: x}", "networks: {default: {name: edge}}") == "dev-proxy"
         assert await place("cache", "a: {image: x, volumes: ['db:/v']}", "volumes: {db: {name: v}}") == "default"
         metadata = {"name": "sextant-dev.old", "namespace": "default", "labels": {"sextant.dev/record-of": "old"}}
@@ -279,10 +277,9 @@ async def test_only_a_service_that_is_to_have_no_pods_gives_up_its_port(tmp_path
         assert await release_idle_ports(client, wanted) == ({(5000, "tcp")}, set())
 
 
-@pytest.mark.parametrize("is_exact", [False, True])
-def test_a_secret_has_its_owner_and_mode(tmp_path, is_exact):
+def test_a_secret_has_its_owner_and_mode(tmp_path):
     service = "a: {image: x, secrets: [{source: s, uid: '1', gid: '2', mode: 0400}]}"
-    options = options_of(tmp_path, service, "secrets: {s: {file: compose.yaml}}", is_exact=is_exact)
+    options = options_of(tmp_path, service, "secrets: {s: {file: compose.yaml}}")
     pod = objects_of(options)["deployment/a"]["spec"]["template"]
     [volume] = pod["spec"]["volumes"]
     assert volume["secret"]["defaultMode"] == 0o400
@@ -293,23 +290,17 @@ def test_a_secret_has_its_owner_and_mode(tmp_path, is_exact):
 @pytest.mark.parametrize(("uid", "is_local"), [("postgres", True), ("'70'", False)])
 def test_a_secret_that_cannot_get_its_owner_is_refused(tmp_path, uid, is_local):
     service = f"a: {{image: x, secrets: [{{source: s, uid: {uid}, gid: '2', mode: 0400}}]}}"
-    options = options_of(tmp_path, service, "secrets: {s: {file: compose.yaml}}", is_exact=False)
+    options = options_of(tmp_path, service, "secrets: {s: {file: compose.yaml}}")
     assert [one.key for one in options.contents(is_local=is_local).compose.unmet] == ["secrets"]
 
 
-@pytest.mark.parametrize("is_exact", [False, True])
-def test_a_networks_addresses_are_refused(tmp_path, is_exact):
+def test_a_networks_addresses_are_refused(tmp_path):
     service = "a: {image: x}"
     rest = "networks: {default: {ipam: {config: [{subnet: 10.1.0.0/24}]}}}"
-    unmet = options_of(tmp_path, service, rest, is_exact=is_exact).contents().compose.unmet
+    unmet = options_of(tmp_path, service, rest).contents().compose.unmet
     assert [one.key for one in unmet] == ["networks.default.ipam.config"]
 
 
-@pytest.mark.parametrize("is_exact", [False, True])
-def test_an_update_of_a_linked_service_restarts_its_user(tmp_path, is_exact):
-    options = options_of(tmp_path / "shop", "db: {image: x}, web: {image: x, links: [db]}", is_exact=is_exact)
+def test_an_update_of_a_linked_service_restarts_its_user(tmp_path):
+    options = options_of(tmp_path / "shop", "db: {image: x}, web: {image: x, links: [db]}")
     assert objects_of(options)["deployment/web"]["metadata"]["annotations"]["sextant.dev/restarts-with"] == "db"
-
-
-def test_compose_does_not_call_attach_ignored(tmp_path):
-    assert options_of(tmp_path / "shop", "db: {image: x, attach: false}").contents().compose.warnings == []

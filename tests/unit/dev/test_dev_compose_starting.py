@@ -19,7 +19,8 @@ CHECK = "healthcheck: {test: x, retries: 1}"
     ("result", "is_ready"), [((b"", 0), True), ((b"", 1), False), (CRIError("UNKNOWN", "no x"), False)]
 )
 async def test_a_check_that_has_used_up_its_retries_ends_the_start_and_kills_nothing(tmp_path, result, is_ready):
-    pod = objects_of(options_of(tmp_path, f"db: {{image: x, {CHECK}}}"))["deployment/db"]["spec"]["template"]
+    services = f"db: {{image: x, {CHECK}}}, web: {{image: x, depends_on: {{db: {{condition: service_healthy}}}}}}"
+    pod = objects_of(options_of(tmp_path, services))["deployment/db"]["spec"]["template"]
     pod["spec"]["containers"][0]["startupProbe"]["periodSeconds"] = 0.01
     runtime = RuntimePodStatus((), {"db": (Container("id", "db", 0, State.RUNNING, "box", started_at=1),)})
     cri, changed = SimpleNamespace(exec_sync=AsyncMock(side_effect=[result] * 9)), asyncio.Event()

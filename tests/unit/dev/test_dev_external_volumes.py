@@ -8,11 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._compose.cluster.anonymous import mark_disposable
 from sextant._compose.cluster.reading import service_options
 from sextant._compose.cluster.removal import Remover
 from sextant._compose.cluster.session import Session
-from sextant._compose.labels import ANONYMOUS_VOLUMES
 from sextant._compose.workloads.removing import _remove_volumes
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Release, read_project
@@ -105,14 +103,6 @@ async def test_an_earlier_releases_external_volume_stays_when_no_file_mounts_it(
     assert list(await pipeline.delete(volumes=True)) == [f"persistentvolumeclaim/{external.replace('_', '-')}"]
 
 
-async def test_only_a_new_anonymous_volume_ends_with_its_container(pipeline):
-    old, new = ({**new_claim(name), "metadata": {"name": name, "namespace": "default"}} for name in ("old", "new"))
-    await pipeline.client.create(PERSISTENTVOLUMECLAIMS, old)
-    workload = {"kind": "Deployment", "metadata": {"annotations": {ANONYMOUS_VOLUMES: "old,new"}}}
-    await mark_disposable(pipeline.client, [old, new, workload])
-    assert [meta.annotations(one) for one in (old, new)] == [{}, {"sextant.dev/disposable": "true"}]
-
-
 def test_a_dated_volume_is_not_taken_for_an_anonymous_one(tmp_path):
     text = FILE.replace("own", "db_202401").replace("shared:/b", "/b")
     (tmp_path / "compose.yaml").write_text(f"name: shop\n{text}")
@@ -135,7 +125,7 @@ async def test_unmarked_claims_stay_if_the_files_cannot_be_read(pipeline, is_gon
 
 
 async def test_a_missing_external_volume_is_refused_with_a_way_to_make_it(pipeline):
-    project = await read_project(replace(pipeline.options, is_exact=True), "default")
+    project = await read_project(pipeline.options, "default")
     with pytest.raises(DevError, match='external volume "shared" not found') as refusal:
         await require_external(pipeline.client, project, "default")
     advice = shlex.split(str(refusal.value).partition("to make an empty one: ")[2])
@@ -153,7 +143,7 @@ async def test_compose_keeps_the_name_and_volumes_that_an_earlier_dev_gave_a_pro
     await write_record(pipeline.client, Record("mine", "default", str(folder), frozenset({"deployment/db"})))
     for _ in range(2):
         session = Session(default_settings())
-        await session.open()
+        await session.open(())
         options = service_options(session, lambda found=session.definition: found, ["db"])
         record, _ = await Placer(pipeline.client, options, "default").place()
         assert (record.name, record.namespace) == session.place == ("mine", "default")

@@ -142,15 +142,15 @@ async def test_folders_of_one_name_are_separate_projects(placer, tmp_path):
 async def test_dev_finds_the_project_that_compose_has_made_in_a_folder_since_moved(
     client, tmp_path, services, is_adopted
 ):
-    def options(parent, names, *, is_exact):
+    def options(parent, names, *, for_containers):
         (folder := tmp_path / parent / "shop").mkdir(parents=True)
         entries = ", ".join(f"{name}: {{image: nginx}}" for name in names.split())
         (folder / "compose.yaml").write_text(f"services: {{{entries}}}")
-        return DevOptions(folder, "shop", is_exact=is_exact)
+        return DevOptions(folder, "shop", for_containers=for_containers)
 
-    before = await namespace_of(Placer(client, options("old", "db", is_exact=True), "default"))
+    before = await namespace_of(Placer(client, options("old", "db", for_containers=True), "default"))
     (tmp_path / "old").rename(tmp_path / "gone")
-    after = await namespace_of(Placer(client, options("new", services, is_exact=False), "default"))
+    after = await namespace_of(Placer(client, options("new", services, for_containers=False), "default"))
     assert (after == before) == is_adopted
 
 

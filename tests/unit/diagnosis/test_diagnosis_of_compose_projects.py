@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from sextant._diagnosis.apps import apps
 from sextant._diagnosis.causes.host_files import read_files
 from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.findings import ObjectRef
@@ -18,7 +19,7 @@ from sextant._project.compose_file.loading import load_model
 from sextant._project.sources.boundary import Boundary
 from sextant._project.workloads.completion import LocalNode, complete
 from sextant._project.workloads.translation import translate_model
-from sextant.api._projects import PROJECT_LABEL
+from sextant.api._projects import EXACT_ANNOTATION, PROJECT_LABEL
 from sextant.api.changes import FieldChange
 from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK, STOPPED
 from sextant.apimachinery import meta
@@ -61,7 +62,18 @@ def pod_parts(workload, number, state):
         yield event("Pod", f"{name}-0", "Unhealthy", f"Readiness probe failed: {state['check']}")
 
 
-def project(folder, files=(), *, is_exact=True, extra=(), **services):
+def as_containers(translation):
+    """Make ``dev``'s objects stand for containers, whose health counts, and whose ports nothing probes."""
+    translation.deferred = {name: replace(one, is_health_awaited=True) for name, one in translation.deferred.items()}
+    for made in translation.objects:
+        if made["kind"] == "Service":
+            made["metadata"].setdefault("annotations", {})[EXACT_ANNOTATION] = "true"
+            made["spec"]["publishNotReadyAddresses"] = True
+        elif made["kind"] == "Deployment":
+            made["spec"]["template"]["spec"]["containers"][0].pop("readinessProbe", None)
+
+
+def project(folder, files=(), *, by_compose=True, extra=(), **services):
     for name, text in dict(files).items():
         (folder / name).mkdir() if text is None else (folder / name).write_bytes(text.encode())
     entries = {
@@ -72,7 +84,9 @@ def project(folder, files=(), *, is_exact=True, extra=(), **services):
     file.write_text(
         json.dumps({"name": "shop", "services": entries, "volumes": {"data": {}}, "networks": {"back": {}}})
     )
-    translation = translate_model(load_model([file], {}), Boundary.of(folder), is_exact=is_exact)
+    translation = translate_model(load_model([file], {}), Boundary.of(folder))
+    if by_compose:
+        as_containers(translation)
     complete(translation, translation.objects, {}, {}, LocalNode("10.88.0.1"))
     states = {name.replace("_", "-"): state for name, state in services.items()}
     parts = [obj("ConfigMap", "sextant-dev.shop", data={"folder": str(folder), "composeFiles": str(file)})]
@@ -262,8 +276,8 @@ BROKEN = {
     },
 }
 HEALTHY = {
-    "a port for tests under dev": {"web": serves(3000, ports=["80:3000", "9230:9230"]), "is_exact": False},
-    "a service that dev holds back": {"web": {"held": True, "ports": ["80:80"]}, "db": DB, "is_exact": False},
+    "a port for tests under dev": {"web": serves(3000, ports=["80:3000", "9230:9230"]), "by_compose": False},
+    "a service that dev holds back": {"web": {"held": True, "ports": ["80:80"]}, "db": DB, "by_compose": False},
     "a stopped command line": {"web": {"code": 143, "stopped": True, "command": ["migrate", "&&", "serve"]}},
     "a port for tests": {"web": serves(3000, ports=["80:3000", "9230:9230"])},
     "a high port": {"web": serves(50051, ports=["50051:50051"])},
@@ -313,7 +327,7 @@ GENERAL_NAMES = {
 
 @pytest.mark.parametrize("case", GENERAL_NAMES)
 def test_a_cause_keeps_the_name_of_the_general_rule_that_sees_it(tmp_path, case):
-    keys = BROKEN[case] | {"is_exact": False}
+    keys = BROKEN[case] | {"by_compose": False}
     state = replace(project(tmp_path, **keys), ports={(ObjectRef("Pod", "shop", "web-0"), 80): "closed"})
     causes = [(one.rule, one.compose_rule) for one in diagnose(state) if not one.caused_by]
     assert causes == [GENERAL_NAMES[case]]
@@ -327,7 +341,7 @@ def test_an_image_that_is_not_pulled_may_be_the_projects_own(tmp_path, path, fol
 
 
 def test_the_port_that_dev_waits_for_is_compared_with_the_sockets(tmp_path):
-    state = project(tmp_path, web=serves(3000, check="connection refused"), is_exact=False)
+    state = project(tmp_path, web=serves(3000, check="connection refused"), by_compose=False)
     state.get("Pod", "shop", "web-0")["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 80}}
     [finding] = diagnose(replace(state))
     assert (finding.rule, finding.cause) == ("probe", "it listens on 3000, but the port 80 is expected")
@@ -412,3 +426,15 @@ def test_the_injected_instrumentation_is_not_the_place_of_an_error():
     ]
     [record] = parse_records((0, line) for line in ("Traceback (most recent call last):", *frames, "ValueError: x"))
     assert record.excerpt[1] == frames[0]
+
+
+@pytest.mark.parametrize(
+    ("by_compose", "commands"),
+    [
+        (True, ["sextant compose start web", "sextant compose up -d web"]),
+        (False, ["sextant compose restart web", "sextant dev --once"]),
+    ],
+)
+def test_a_step_names_a_command_that_works_on_the_project(tmp_path, by_compose, commands):
+    [web] = apps(project(tmp_path, web=serves(3000), by_compose=by_compose))
+    assert [web.command("start"), web.command("up -d")] == commands

@@ -29,9 +29,9 @@ def report(folder, log, **options):
     return "\n".join(format_findings(diagnose(replace(state, logs=[tail]))))
 
 
-@pytest.mark.parametrize("is_exact", [True, False])
-def test_a_failed_connection_is_over_once_its_request_keeps_succeeding(tmp_path, is_exact):
-    assert report(tmp_path, [*FAILED, *answers("/")], is_exact=is_exact) == ""
+@pytest.mark.parametrize("by_compose", [True, False])
+def test_a_failed_connection_is_over_once_its_request_keeps_succeeding(tmp_path, by_compose):
+    assert report(tmp_path, [*FAILED, *answers("/")], by_compose=by_compose) == ""
 
 
 @pytest.mark.parametrize(

@@ -60,8 +60,8 @@ def deploy(tmp_path, monkeypatch):
     monkeypatch.setattr("sextant._project.deploying.ports.require_free", lambda *_: None)
     ownership, live = Ownership(port_table(ClusterSettings(), Layout(tmp_path))), []
 
-    def deploy(keys="image: x", target=5000, *, is_exact=True, any_port=False):
-        options = options_of(tmp_path / "shop", f"web: {{{keys}, ports: ['5000:{target}']}}", is_exact=is_exact)
+    def deploy(keys="image: x", target=5000, *, any_port=False):
+        options = options_of(tmp_path / "shop", f"web: {{{keys}, ports: ['5000:{target}']}}")
         objects = options.contents().compose.objects
         [endpoint] = expose(objects, {}, LocalPorts(live, "shop", ownership=ownership, any_port=any_port), None)
         live[:] = [obj for obj in objects if obj["kind"] == "Service"]
@@ -70,13 +70,13 @@ def deploy(tmp_path, monkeypatch):
     return deploy
 
 
-def test_compose_borrows_the_port_and_dev_leaves_it_there(deploy):
-    assert [deploy(), deploy(), deploy(is_exact=False)] == [5000] * 3
+def test_dev_borrows_the_port_and_keeps_it(deploy):
+    assert [deploy(), deploy()] == [5000] * 2
 
 
 def test_a_project_of_dev_keeps_its_other_port(deploy):
-    ports = [deploy(is_exact=is_exact, any_port=True) for is_exact in (False, False, True, True)]
-    assert ports == [8080] * 4
+    ports = [deploy(any_port=True) for _ in range(2)]
+    assert ports == [8080] * 2
 
 
 @pytest.mark.parametrize(

@@ -3,29 +3,17 @@
 Docker leaves such a volume dangling. Likewise only its claim is deleted, and its PersistentVolume stays, released.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 
 from sextant._compose.cluster.removal import Remover
-from sextant._compose.labels import ANONYMOUS_VOLUMES
 from sextant._project.workloads.volumes import claims_of
 from sextant.api._projects import DISPOSABLE_ANNOTATION
-from sextant.api.docker_annotations import annotation, listed_names
+from sextant.api.docker_annotations import annotation
 from sextant.apimachinery import meta
-from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.client.rest import RestClient
-from sextant.foundation.jsonio import JSONObject
 
 DISPOSABLE = DISPOSABLE_ANNOTATION
-
-
-async def mark_disposable(client: RestClient, objects: Sequence[JSONObject]) -> None:
-    anonymous = {name for obj in objects for name in listed_names(obj, ANONYMOUS_VOLUMES)}
-    for obj in objects:
-        if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind and meta.name(obj) in anonymous:
-            live = await find(client, PERSISTENTVOLUMECLAIMS, meta.name(obj), meta.namespace(obj))
-            if live is None or annotation(live, DISPOSABLE):
-                obj["metadata"].setdefault("annotations", {})[DISPOSABLE] = "true"
 
 
 async def leave_dangling(

@@ -4,25 +4,11 @@ import asyncio
 from collections.abc import Iterable
 
 from sextant._compose.cluster.session import Session
-from sextant._compose.definition import Definition
 from sextant._compose.errors import RefusalError
 from sextant.cluster.images import NodeImageStore
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import user_access
-
-
-async def pull_needed(session: Session, definition: Definition, services: Iterable[str], policy: str) -> None:
-    """Pull the images that are not built, as ``--pull`` or else each service's ``pull_policy`` says."""
-    images = []
-    for key in (key for key in services if "image" in definition.services[key] and not definition.builder_of(key)):
-        image = definition.image(key)
-        own = definition.services[key].get("pull_policy") if policy == "policy" else policy
-        if own == "always" or not await session.runtime.image_id(image):
-            if own == "never":
-                raise RefusalError(f"No such image: {image}")
-            images.append(image)
-    await pull_all(session, images)
 
 
 async def pull_all(session: Session, images: Iterable[str]) -> None:

@@ -53,10 +53,6 @@ class Remover:
         await delete_object(self._client, resource, meta.name(obj), self._namespace)
         await wait_until_gone(self._client, resource, obj)
 
-    async def remove_containers(self, service: ProjectService, grace_seconds: int | None) -> None:
-        await self.delete_workload(service, grace_seconds)
-        await self.wait_until_collected(service)
-
     async def delete_workload(self, service: ProjectService, grace_seconds: int | None) -> None:
         """Stop a service and delete its workload. Its pods, in which nothing runs any more, follow a little later."""
         resource = WORKLOAD_TYPES[service.workload["kind"]]

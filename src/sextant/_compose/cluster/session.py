@@ -10,12 +10,11 @@ from typing import NamedTuple
 
 from sextant._compose.cluster.runtime import LocalRuntime
 from sextant._compose.context import Context
-from sextant._compose.definition import CONFIG_HASH, load_definition
-from sextant._compose.errors import NO_FILE, RefusalError
+from sextant._compose.definition import Definition, load_definition
+from sextant._compose.errors import NO_FILE_TO_RUN, RefusalError
 from sextant._compose.identity import find_named_by_dev, find_record, new_name
 from sextant._compose.labels import AUTO_REMOVE
 from sextant._compose.settings import Settings
-from sextant._project.errors import DevError
 from sextant._project.records import Record, find_project, list_records, path_text
 from sextant.api._containers import is_engine_pod
 from sextant.api._projects import (
@@ -104,7 +103,7 @@ def containers_of(services: Sequence[ProjectService]) -> list[Container]:
 
 
 class Session(Context):
-    """After ``open``, a project has a ``definition`` if it has Compose files, and a ``record`` if it was deployed."""
+    """After ``find``, a project has a ``definition`` if it has Compose files, and a ``record`` if it was deployed."""
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
@@ -135,27 +134,28 @@ class Session(Context):
         assert self.record is not None, "it has been deployed"
         return self.record.name, self.record.namespace
 
-    async def open(
-        self, services: Collection[str] = (), *, creates: bool = False, wakes: bool = False, runs: bool = False
-    ) -> None:
-        """Find the project, which must have the ``services``.
+    async def open(self, services: Collection[str]) -> Definition:
+        """Start the cluster, and find a project that has Compose files with the ``services``."""
+        await self.find(services, creates=True, wakes=False, runs=False)
+        if not self.definition:
+            raise RefusalError(NO_FILE_TO_RUN)
+        return self.definition
+
+    async def find(self, services: Collection[str], *, creates: bool, wakes: bool, runs: bool) -> None:
+        """Find the project. If it has Compose files, they must have the ``services``.
 
         A verb that ``creates`` something starts the cluster. One that ``wakes`` does so only if there is a stopped one.
         One that ``runs`` new containers needs all the files that they name.
         """
-        await self.find(services, creates=creates, wakes=wakes, runs=runs)
-        if services and not self.definition and not creates:
-            await self.require(services)
-
-    async def find(self, services: Collection[str], *, creates: bool, wakes: bool, runs: bool) -> None:
-        """Like ``open``, but without Compose files the ``services`` need not be among the workloads."""
         is_named_only = bool(self.choice.name) and not (creates or self.choice.files)
         self.definition = load_definition(self.choice, () if is_named_only else services)
         if self.definition and runs:
             self.definition.require_complete(services)
-        is_starting = not self.is_cluster_running() and (creates or (wakes and self.layout.kubeconfig.exists()))
+        is_needed = creates and self.definition is not None
+        is_woken = (creates or wakes) and self.layout.kubeconfig.exists()
+        is_starting = not self.is_cluster_running() and (is_needed or is_woken)
         if is_starting:
-            await self._start_cluster(needs_project=creates)
+            await self._start_cluster()
         if self.finds_cluster():
             await self._find_record()
             if not self.record and self.choice.is_usual:
@@ -170,7 +170,7 @@ class Session(Context):
     async def wake(self) -> None:
         """Start the cluster if there is a stopped one, for a verb that may act on any project."""
         if not self.is_cluster_running() and self.layout.kubeconfig.exists():
-            await self._start_cluster(needs_project=False)
+            await self._start_cluster()
             for record in await list_records(self.client):
                 self.record = record
                 await self._wait_for_statuses()
@@ -181,20 +181,9 @@ class Session(Context):
             return False
         return path_text(self.definition.files[0]) not in self.record.compose_files
 
-    async def _start_cluster(self, *, needs_project: bool) -> None:
-        from sextant._project.builds.options import DevOptions
-        from sextant._project.builds.release import read_project
+    async def _start_cluster(self) -> None:
         from sextant._project.deploying.target import install_node_programs, start_cluster
-        from sextant._project.trust.approval import Trust
 
-        if needs_project and not self.definition:  # a folder with nothing to run starts no cluster
-            options = DevOptions(
-                self.folder, self.new_name, trust=Trust(allowed_paths=tuple(self.choice.allowed_paths))
-            )
-            try:
-                await read_project(options, "default")
-            except DevError as error:
-                raise RefusalError(f"{NO_FILE}\n{error}") from error
         if not self.settings.no_install:
             install_node_programs(self.layout, yes=self.settings.approves_all)
         await asyncio.to_thread(start_cluster, self.layout)
@@ -248,7 +237,6 @@ class Session(Context):
     async def all_services(self) -> list[ProjectService]:
         """Return the services in the cluster, also orphans and those of other profiles."""
         services = await list_services(self.client, *self.place) if self.record else []
-        # The workloads that an earlier release has made do not tell their keys.
         model = self.definition.model if self.definition else None
         keys = {
             resource_name(key): key
@@ -259,15 +247,6 @@ class Session(Context):
     async def services(self, names: Collection[str] = ()) -> list[ProjectService]:
         """Return the services in the cluster that are named, or else all that are active."""
         return [service for service in await self.all_services() if self.is_chosen(service.name, names)]
-
-    async def is_up_to_date(self, service: ProjectService) -> bool:
-        """Whether ``up`` has made a service from the files and the image as they are now."""
-        if not self.definition or self.definition.services[service.name].get("pull_policy") in ("always", "build"):
-            return False
-        image_id = await self.runtime.image_id(self.definition.node_image(service.name))
-        return meta.annotations(service.workload).get(CONFIG_HASH) == self.definition.config_hash(
-            service.name, image_id
-        )
 
     async def one_offs(self) -> list[Container]:
         """Return the containers of ``run``. Those of ``run --rm`` that have ended are deleted instead."""
@@ -306,9 +285,6 @@ class Session(Context):
                 yield
                 async for _ in watch.batches():
                     yield
-
-    def report(self, service: ProjectService, status: str) -> None:
-        self.output.report(service.current_replicas, status)
 
     async def close(self) -> None:
         await self.runtime.close()

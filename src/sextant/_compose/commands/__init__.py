@@ -1,4 +1,4 @@
-"""Compose's commands. Each is written once, against ``backend.Backend``, beside the record that declares its flags.
+"""Compose's commands. Each is written beside the record that declares its flags.
 
 A module is imported when it is first named, as in ``commands.logs.LOGS``, so that a command loads only its own code.
 """

@@ -7,11 +7,13 @@ after a signal, or after an exit that aborts the command.
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Generic
+from typing import Annotated
 
-from sextant._compose.backend import Backend, C, Exit, Service
+from sextant._compose.backend import Exit, Service
+from sextant._compose.containers.backend import ContainerBackend
 from sextant._compose.context import Context
 from sextant._compose.creation import Creation
+from sextant._compose.engine.project import Container
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag, NoColor, NoLogPrefix
 from sextant._compose.output import show
@@ -69,10 +71,12 @@ class AttachedOptions(Creation):
         return {name for name in candidates if name not in self.no_attach and not project.is_muted(name)}
 
 
-class AttachedUp(Generic[C]):
+class AttachedUp:
     """Starts services and prints their output. It stops the named ones when it is interrupted, or aborts."""
 
-    def __init__(self, backend: Backend[C], options: AttachedOptions, services: Sequence[Service[C]]) -> None:
+    def __init__(
+        self, backend: ContainerBackend, options: AttachedOptions, services: Sequence[Service[Container]]
+    ) -> None:
         self._backend = backend
         self._options = options
         self._containers = [container for service in services for container in service.containers]
@@ -120,7 +124,7 @@ class AttachedUp(Generic[C]):
                 break
         return code
 
-    def _aborts(self, end: Exit[C]) -> bool:
+    def _aborts(self, end: Exit[Container]) -> bool:
         options, service = self._options, end.container.service
         if service not in self._own:
             return False
@@ -159,7 +163,7 @@ class AttachedUp(Generic[C]):
             self._starting.join()
             stopped = {container.name for service in first for container in service.containers}
 
-            def was_starting(service: Service[C]) -> bool:
+            def was_starting(service: Service[Container]) -> bool:
                 return any(one.is_active or one.name not in stopped for one in service.containers)
 
             stop_services(self._backend, list(filter(was_starting, self._own_services())), self._options.timeout)
@@ -175,5 +179,5 @@ class AttachedUp(Generic[C]):
         self._backend.kill(containers, "SIGKILL")
         self._backend.project.output.report(containers, "Killed")
 
-    def _own_services(self) -> list[Service[C]]:
+    def _own_services(self) -> list[Service[Container]]:
         return [service for service in self._backend.services() if service.name in self._own]

@@ -1,26 +1,24 @@
-"""``build``. Images are the node's, so it is the same for both forms of a project."""
+"""``build``. Images are the node's, so it also works while ``dev`` runs the project."""
 
 from dataclasses import dataclass, replace
 from typing import Annotated
 
+from sextant._compose.builder import Building, ServiceBuilder
 from sextant._compose.cluster.placing import placed
 from sextant._compose.cluster.pulling import pull_all
-from sextant._compose.cluster.reading import folder_options, read_folder, service_options
+from sextant._compose.cluster.reading import service_options
 from sextant._compose.cluster.session import Session
 from sextant._compose.commands.images import PushOptions, push
 from sextant._compose.context import assignments
-from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition
 from sextant._compose.dispatch import run_in_session
 from sextant._compose.flags import Flag, Services
-from sextant._compose.options import ServiceOptions
 from sextant._compose.settings import Command, Progress, Settings
-from sextant._compose.workloads.pipeline import ServicePipeline
 from sextant._project.builds.building import BuildOptions, parse_dockerfile
 from sextant._project.builds.options import DevOptions
 from sextant._project.builds.release import Project, Release, read_project
 from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.pipeline.release_builder import ReleaseBuilder
+from sextant._project.containers.demands import refuse_unmet
 from sextant._project.sources.project import BuildKind
 from sextant._project.trust.build_grants import parse_ssh
 
@@ -53,16 +51,10 @@ def build(settings: Settings, flags: BuildFlags) -> None:
 
 async def _build(session: Session, flags: BuildFlags) -> None:
     session.output.builds_use_stdout = True
-    await session.open(flags.services, creates=True)
-    if definition := session.definition:
-        named = flags.services or definition.services
-        names = definition.with_dependencies(named) if flags.with_dependencies else named
-        names = list(dict.fromkeys([*definition.build_contexts(names), *names]))
-        options: DevOptions = service_options(session, lambda: definition, [*filter(definition.builder_of, names)])
-        project = await read_project(options, "default")
-    else:
-        options, project = folder_options(session), await read_folder(session, flags.services)
+    definition = await session.open(flags.services)
+    options = service_options(session, lambda: definition, _built_services(definition, flags))
     options = replace(options, build=BuildOptions(assignments(session, flags.build_arg), ssh=parse_ssh(flags.ssh)))
+    project = await read_project(options, "default")
     if not project.sources:
         session.output.warn("No services to build")
         return
@@ -71,15 +63,32 @@ async def _build(session: Session, flags: BuildFlags) -> None:
     async with placed(session, options) as (target, cache):
         cache.reuses_steps = not flags.no_cache
         cache.renews_bases = flags.pull
-        if isinstance(options, ServiceOptions):
-            await ServicePipeline(options, target, session.client, cache, Creation(build=True), session.output).build()
-        else:
-            updates = UpdateRecorder(session.client, options, target.namespace)
-            await ReleaseBuilder(options, target, cache, updates).build(Release(project, {}, {}), None, ())
+        release = Release(await read_project(options, target.namespace), {}, {})
+        _check_build_keys(session, release.project)
+        updates = UpdateRecorder(session.client, options, target.namespace)
+        builder = ServiceBuilder(options, target, cache, Building.ALWAYS, session.output.event, updates)
+        await builder.build(release, None, ())
 
 
-def _base_images(project: Project, options: DevOptions, definition: Definition | None) -> list[str]:
-    built = map(definition.image, filter(definition.builder_of, definition.services)) if definition else ()
+def _built_services(definition: Definition, flags: BuildFlags) -> list[str]:
+    """Return the chosen services that have a build, after those whose images these builds use."""
+    named = flags.services or definition.services
+    chosen = definition.with_dependencies(named) if flags.with_dependencies else named
+    needed = dict.fromkeys([*definition.build_contexts(chosen), *chosen])
+    return list(filter(definition.builder_of, needed))
+
+
+def _check_build_keys(session: Session, project: Project) -> None:
+    """Refuse the keys of ``build`` that cannot be honoured, and warn of those that are ignored."""
+    compose = project.contents.compose
+    refuse_unmet(one for one in compose.unmet if one.key.startswith("build"))
+    for warning in compose.warnings:
+        if warning.is_about("build") or warning.variable:
+            session.output.warn(warning)
+
+
+def _base_images(project: Project, options: DevOptions, definition: Definition) -> list[str]:
+    built = map(definition.image, filter(definition.builder_of, definition.services))
     own = {name.removesuffix(":latest") for name in built}
     sources = (source for source in project.sources if source.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED))
     bases = (

@@ -10,7 +10,6 @@ from sextant._compose.backend import Backend, C
 from sextant._compose.dispatch import open_containers, open_project
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Argument, Flag, Index, OneService, OutputFile
-from sextant._compose.limits import Limit
 from sextant._compose.requests import Copy
 from sextant._compose.settings import Command, Settings
 from sextant._compose.steps.selecting import running_container
@@ -94,7 +93,7 @@ class ExportOptions:
 
 
 def export(settings: Settings, options: ExportOptions) -> None:
-    backend = open_containers(settings, [options.service], Limit.EXPORT)
+    backend = open_containers(settings, [options.service], "export")
     container, file = running_container(backend, options.service, options.index), options.output
     if not file and sys.stdout.isatty():
         raise RefusalError("output option is required when exporting to terminal")

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from sextant._compose.backend import Backend, C
 from sextant._compose.commands.removing import DownOptions, take_down
-from sextant._compose.dispatch import open_project
+from sextant._compose.containers.backend import ContainerBackend
+from sextant._compose.dispatch import open_containers
+from sextant._compose.engine.project import Container
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Argument, Flag, Services, Since, Until, parse_time
 from sextant._compose.formatting import to_json
-from sextant._compose.limits import Limit
 from sextant._compose.output import show
 from sextant._compose.requests import Event
 from sextant._compose.settings import Command, Settings
@@ -26,11 +26,10 @@ class EventsOptions:
 
 def events(settings: Settings, options: EventsOptions) -> None:
     since, until = parse_time(options.since), parse_time(options.until)
-    limit = Limit.PAST_EVENTS if options.since or options.until else None
-    with open_project(settings, options.services, limit=limit) as backend:
-        for event in backend.events(since, until):
-            if not options.services or event.service in options.services:
-                show(_as_json(event) if options.json else _as_text(event))
+    backend = open_containers(settings, options.services, "events")
+    for event in backend.events(since, until):
+        if not options.services or event.service in options.services:
+            show(_as_json(event) if options.json else _as_text(event))
 
 
 def _as_json(event: Event) -> str:
@@ -52,17 +51,17 @@ class WaitOptions:
 
 
 def wait(settings: Settings, options: WaitOptions) -> int:
-    with open_project(settings, options.services) as backend:
-        code = _last_exit_code(backend, options)
-        if options.down_project:
-            take_down(backend, DownOptions(remove_orphans=True))
-        return code
+    backend = open_containers(settings, options.services, "wait")
+    code = _last_exit_code(backend, options)
+    if options.down_project:
+        take_down(backend, DownOptions(remove_orphans=True))
+    return code
 
 
-def _last_exit_code(backend: Backend[C], options: WaitOptions) -> int:
+def _last_exit_code(backend: ContainerBackend, options: WaitOptions) -> int:
     codes: list[int] = []
 
-    def wait_for(container: C) -> None:
+    def wait_for(container: Container) -> None:
         code = backend.wait(container)
         codes.append(code)
         show(f'container "{container.id}" exited with status code {code}')

@@ -5,9 +5,8 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from sextant._compose.context import Context, assignments
-from sextant._compose.dispatch import open_project
+from sextant._compose.dispatch import open_containers, open_project
 from sextant._compose.flags import Argument, Flag, Index, OneService, wants_terminal
-from sextant._compose.limits import Limit
 from sextant._compose.requests import Process
 from sextant._compose.settings import Command, Settings
 from sextant._compose.steps.selecting import running_container
@@ -47,7 +46,7 @@ class ExecOptions(ProcessOptions):
 
 
 def execute(settings: Settings, options: ExecOptions) -> int:
-    with open_project(settings, [options.service], limit=Limit.PRIVILEGED if options.privileged else None) as backend:
+    with open_project(settings, [options.service]) as backend:
         container = running_container(backend, options.service, options.index)
         process = options.process(backend.project, options.command)
         return backend.execute(container, process._replace(is_privileged=options.privileged))
@@ -65,14 +64,14 @@ class AttachOptions:
 
 
 def attach(settings: Settings, options: AttachOptions) -> int:
-    with open_project(settings, [options.service]) as backend:
-        container = running_container(backend, options.service, options.index)
-        return backend.attach(
-            container,
-            has_stdin=not options.no_stdin,
-            detach_keys=options.detach_keys,
-            forwards_signals=options.sig_proxy,
-        )
+    backend = open_containers(settings, [options.service], "attach")
+    container = running_container(backend, options.service, options.index)
+    return backend.attach(
+        container,
+        has_stdin=not options.no_stdin,
+        detach_keys=options.detach_keys,
+        forwards_signals=options.sig_proxy,
+    )
 
 
 EXEC = Command(ExecOptions, execute)

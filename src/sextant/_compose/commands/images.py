@@ -1,4 +1,4 @@
-"""``images``, ``push`` and ``commit``. Images are the node's, whichever form a project has."""
+"""``images``, ``push`` and ``commit``. Images are the node's, whoever runs a project."""
 
 import base64
 from dataclasses import dataclass
@@ -13,7 +13,6 @@ from sextant._compose.engine.client import NOT_FOUND, Engine, EngineError
 from sextant._compose.errors import NO_FILE, RefusalError
 from sextant._compose.flags import Argument, Flag, Index, NoProgress, OneService, Services
 from sextant._compose.formatting import ago, human_size, show_lines, table, to_json
-from sextant._compose.limits import Limit
 from sextant._compose.output import show
 from sextant._compose.requests import Image
 from sextant._compose.settings import Command, Settings
@@ -32,9 +31,9 @@ class ImagesOptions:
 
 
 def images(settings: Settings, options: ImagesOptions) -> None:
-    with open_project(settings, options.services) as backend:
-        containers = sorted(backend.containers(options.services, all=True, one_offs=True), key=lambda one: one.name)
-        rows = [_row(container.name, backend.image(container)) for container in containers]
+    backend = open_containers(settings, options.services, "images")
+    containers = sorted(backend.containers(options.services, all=True, one_offs=True), key=lambda one: one.name)
+    rows = [_row(container.name, backend.image(container)) for container in containers]
     if options.quiet:
         show_lines(dict.fromkeys(row["ID"].removeprefix("sha256:") for row in rows if row["ID"]))
     elif options.format == "json":
@@ -100,7 +99,7 @@ class CommitOptions:
 
 
 def commit(settings: Settings, options: CommitOptions) -> None:
-    backend = open_containers(settings, [options.service], Limit.COMMIT)
+    backend = open_containers(settings, [options.service], "commit")
     project, container = backend.project, running_container(backend, options.service, options.index)
     if "@" in options.reference:
         raise RefusalError("refusing to create a tag with a digest reference")

@@ -3,11 +3,10 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from sextant._compose.dispatch import Need, open_all_forms, open_containers, open_project
+from sextant._compose.dispatch import Need, open_containers, open_project
 from sextant._compose.engine.project import Container
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import WAIT_SUMMARY, Flag, Services, Timeout, WaitTimeout
-from sextant._compose.limits import Limit
 from sextant._compose.output import show
 from sextant._compose.settings import Command, Settings
 from sextant._compose.steps.order import graph_of, reachable
@@ -26,22 +25,22 @@ class StartOptions:
 
 
 def start(settings: Settings, options: StartOptions) -> None:
-    with open_project(settings, options.services, Need.START) as backend:
-        project, existing = backend.project, backend.services()
-        defined = project.definition.services if project.definition else {}
-        names = reachable(graph_of(project, existing, defined), options.services)
-        services = [service for service in existing if project.is_chosen(service.name, names)]
-        required = options.services or (() if services else defined)
-        for name in required:
-            if all(service.name != name for service in services):
-                raise RefusalError(f'service "{name}" has no container to start')
-        if not services:
-            raise RefusalError(f'no container found for project "{project.name}": not found')
-        backend.check_start(services)
-        starter = Starter(backend, services)
-        starter.start(options.wait_timeout)
-        if options.wait:
-            starter.wait_until_healthy(options.wait_timeout)
+    backend = open_containers(settings, options.services, "start", Need.WAKE)
+    project, existing = backend.project, backend.services()
+    defined = project.definition.services if project.definition else {}
+    names = reachable(graph_of(project, existing, defined), options.services)
+    services = [service for service in existing if project.is_chosen(service.name, names)]
+    required = options.services or (() if services else defined)
+    for name in required:
+        if all(service.name != name for service in services):
+            raise RefusalError(f'service "{name}" has no container to start')
+    if not services:
+        raise RefusalError(f'no container found for project "{project.name}": not found')
+    backend.check_start(services)
+    starter = Starter(backend, services)
+    starter.start(options.wait_timeout)
+    if options.wait:
+        starter.wait_until_healthy(options.wait_timeout)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,9 +50,8 @@ class StopOptions:
 
 
 def stop(settings: Settings, options: StopOptions) -> None:
-    with open_all_forms(settings, options.services) as backends:
-        for backend in backends:
-            stop_services(backend, chosen_services(backend, options.services), options.timeout)
+    backend = open_containers(settings, options.services, "stop")
+    stop_services(backend, chosen_services(backend, options.services), options.timeout)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,7 +64,7 @@ class RestartOptions:
 
 
 def restart(settings: Settings, options: RestartOptions) -> None:
-    with open_project(settings, options.services, Need.START) as backend:
+    with open_project(settings, options.services, Need.WAKE) as backend:
         restart_services(backend, options.services, options.timeout, with_dependents=not options.no_deps)
 
 
@@ -84,18 +82,17 @@ def kill(settings: Settings, options: KillOptions) -> None:
 
     if not (signal := signal_name(options.signal)):
         raise RefusalError(f"invalid signal: {options.signal}")
-    with open_all_forms(settings, options.services) as backends:
-        for backend in backends:
-            project = backend.project
-            containers = backend.containers(options.services, one_offs=True)
-            if not takes_orphans(project, has_flag=options.remove_orphans):
-                containers = [one for one in containers if project.is_chosen(one.service, options.services)]
-            if not containers:
-                show("No container to kill", err=True)
-                continue
-            project.output.report(containers, "Killing")
-            backend.kill(containers, signal)
-            project.output.report(containers, "Killed")
+    backend = open_containers(settings, options.services, "kill")
+    project = backend.project
+    containers = backend.containers(options.services, one_offs=True)
+    if not takes_orphans(project, has_flag=options.remove_orphans):
+        containers = [one for one in containers if project.is_chosen(one.service, options.services)]
+    if not containers:
+        show("No container to kill", err=True)
+        return
+    project.output.report(containers, "Killing")
+    backend.kill(containers, signal)
+    project.output.report(containers, "Killed")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -104,15 +101,15 @@ class PauseOptions:
 
 
 def pause(settings: Settings, options: PauseOptions) -> None:
-    _ask_each(settings, options, Limit.PAUSE, "pause", "Paused")
+    _ask_each(settings, options, "pause", "Paused")
 
 
 def unpause(settings: Settings, options: PauseOptions) -> None:
-    _ask_each(settings, options, Limit.UNPAUSE, "unpause", "Unpaused")
+    _ask_each(settings, options, "unpause", "Unpaused")
 
 
-def _ask_each(settings: Settings, options: PauseOptions, limit: Limit, action: str, status: str) -> None:
-    project = open_containers(settings, options.services, limit).project
+def _ask_each(settings: Settings, options: PauseOptions, action: str, status: str) -> None:
+    project = open_containers(settings, options.services, action).project
 
     def ask(container: Container) -> None:
         project.engine.post(f"{container.path}/{action}")

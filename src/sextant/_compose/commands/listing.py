@@ -7,7 +7,6 @@ from sextant._compose.dispatch import open_containers, open_project
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Argument, Flag, Format, Index, OneService, Services
 from sextant._compose.formatting import address_text, format_rows, show_lines, table, to_json
-from sextant._compose.limits import Limit
 from sextant._compose.output import show
 from sextant._compose.settings import Command, Settings
 from sextant._compose.steps.selecting import running_container
@@ -46,7 +45,7 @@ class TopOptions:
 
 
 def top(settings: Settings, options: TopOptions) -> None:
-    project = open_containers(settings, options.services, Limit.TOP).project
+    project = open_containers(settings, options.services, "top").project
     containers = [one for one in project.containers(options.services, one_offs=True) if one.state != "restarting"]
     listings = in_parallel(lambda one: project.engine.get(f"{one.path}/top"), containers)
     rows = []
@@ -69,8 +68,8 @@ class VolumesOptions:
 
 
 def volumes(settings: Settings, options: VolumesOptions) -> None:
-    with open_project(settings, options.services) as backend:
-        rows = sorted(backend.volumes(options.services), key=lambda row: row["Name"])
+    backend = open_containers(settings, options.services, "volumes")
+    rows = sorted(backend.volumes(options.services), key=lambda row: row["Name"])
     if options.quiet:
         show_lines(row["Name"] for row in rows)
     else:

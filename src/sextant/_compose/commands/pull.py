@@ -1,4 +1,4 @@
-"""``pull``. Images are the node's, so it is the same for both forms of a project."""
+"""``pull``. Images are the node's, so it also works while ``dev`` runs the project."""
 
 from dataclasses import dataclass
 from typing import Annotated
@@ -34,17 +34,11 @@ def pull(settings: Settings, options: PullOptions) -> None:
 
 
 async def _pull(session: Session, options: PullOptions) -> None:
-    await session.open(options.services, creates=True)
-    if definition := session.definition:
-        named = options.services or definition.services
-        keys = definition.with_dependencies(named) if options.include_deps else list(named)
-        images = [definition.image(key) for key in keys if not await _is_skipped(session, definition, key, options)]
-        builders = {definition.image(key): builder for key in keys if (builder := definition.builder_of(key))}
-    else:
-        from sextant._compose.cluster.reading import images_of_manifests
-
-        images, builders = await images_of_manifests(session, options.services), {}
-        images = [name for name in images if options.policy != "missing" or not await session.runtime.image_id(name)]
+    definition = await session.open(options.services)
+    named = options.services or definition.services
+    keys = definition.with_dependencies(named) if options.include_deps else list(named)
+    images = [definition.image(key) for key in keys if not await _is_skipped(session, definition, key, options)]
+    builders = {definition.image(key): builder for key in keys if (builder := definition.builder_of(key))}
     failures = await try_pulls(session, images)
     if unbuilt := sorted(builders[image] for image in builders.keys() & failures.keys()):
         command = f"sextant compose build {' '.join(unbuilt)}"

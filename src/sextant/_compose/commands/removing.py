@@ -6,7 +6,7 @@ from typing import Annotated
 
 from sextant._compose.backend import AnonymousVolumes, Backend, C, Service
 from sextant._compose.context import Context
-from sextant._compose.dispatch import Need, open_all_forms
+from sextant._compose.dispatch import Need, open_all_forms, open_containers
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import Flag, RemoveOrphans, Services, Timeout
 from sextant._compose.output import show
@@ -33,7 +33,7 @@ class DownOptions:
 
 
 def down(settings: Settings, options: DownOptions) -> None:
-    with open_all_forms(settings, options.services, Need.WAKE) as backends:
+    with open_all_forms(settings, options.services) as backends:
         *others, last = backends
         if options.volumes:
             _require_own_volumes(last.project, "down")
@@ -77,23 +77,15 @@ class RemoveOptions:
 
 
 def rm(settings: Settings, options: RemoveOptions) -> None:
-    with open_all_forms(settings, options.services, Need.WAKE) as backends:
-        *others, last = backends
-        if options.volumes:
-            _require_own_volumes(last.project, "rm")
-        for backend in others:
-            _remove_stopped(backend, replace(options, volumes=False))
-        _remove_stopped(last, options)
-
-
-def _remove_stopped(backend: Backend[C], options: RemoveOptions) -> None:
+    backend = open_containers(settings, options.services, "rm", Need.WAKE)
+    if options.volumes:
+        _require_own_volumes(backend.project, "rm")
     if options.stop:
         stop_services(backend, chosen_services(backend, options.services), None)
     stopped = []
     for service in chosen_services(backend, options.services):
         idle = [one for one in service.containers if not one.is_active]
-        is_all_idle = len(idle) == len(service.containers)
-        if is_all_idle or (idle and not service.is_indivisible):
+        if idle:
             stopped.append(service._replace(containers=idle))
     if not stopped:
         show("No stopped containers", err=True)

@@ -7,12 +7,13 @@ from typing import Annotated
 
 from sextant._compose.backend import Backend, C
 from sextant._compose.commands.execute import ProcessOptions, Words
+from sextant._compose.containers.backend import ContainerBackend
 from sextant._compose.context import Context
 from sextant._compose.creation import Build, Creation, NoDeps, Pull, QuietBuild, QuietPull
 from sextant._compose.definition import Definition
 from sextant._compose.dispatch import Need, open_project
-from sextant._compose.errors import RefusalError
-from sextant._compose.flags import Flag, NoProgress, OneService, RemoveOrphans, refuse_flags_that_need_a_file
+from sextant._compose.errors import RefusalError, RunByDevError
+from sextant._compose.flags import Flag, NoProgress, OneService, RemoveOrphans
 from sextant._compose.overrides import for_one_off
 from sextant._compose.requests import Run
 from sextant._compose.settings import Command, Settings
@@ -32,26 +33,16 @@ class RunOptions(ProcessOptions):
     name: Annotated[str, Flag("--name", "The container's name.", "NAME")] = ""
     volume: Annotated[
         tuple[str, ...],
-        Flag("-v --volume --volumes", "Mount a path or volume; repeatable.", "SOURCE:TARGET", needs_file=True),
+        Flag("-v --volume --volumes", "Mount a path or volume; repeatable.", "SOURCE:TARGET"),
     ] = ()
-    publish: Annotated[
-        tuple[str, ...], Flag("-p --publish", "Publish a port; repeatable.", "LOCAL:CONTAINER", needs_file=True)
-    ] = ()
-    label: Annotated[
-        tuple[str, ...], Flag("-l --label", "Set a label; repeatable.", "NAME=VALUE", needs_file=True)
-    ] = ()
-    cap_add: Annotated[
-        tuple[str, ...], Flag("--cap-add", "Add a capability; repeatable.", "CAPABILITY", needs_file=True)
-    ] = ()
-    cap_drop: Annotated[
-        tuple[str, ...], Flag("--cap-drop", "Drop a capability; repeatable.", "CAPABILITY", needs_file=True)
-    ] = ()
-    service_ports: Annotated[
-        bool, Flag("-P --service-ports", "Publish the service's ports.", excludes="publish", needs_file=True)
-    ] = False
-    use_aliases: Annotated[
-        bool, Flag("--use-aliases", "Let the service's names lead to this container too.", needs_file=True)
-    ] = False
+    publish: Annotated[tuple[str, ...], Flag("-p --publish", "Publish a port; repeatable.", "LOCAL:CONTAINER")] = ()
+    label: Annotated[tuple[str, ...], Flag("-l --label", "Set a label; repeatable.", "NAME=VALUE")] = ()
+    cap_add: Annotated[tuple[str, ...], Flag("--cap-add", "Add a capability; repeatable.", "CAPABILITY")] = ()
+    cap_drop: Annotated[tuple[str, ...], Flag("--cap-drop", "Drop a capability; repeatable.", "CAPABILITY")] = ()
+    service_ports: Annotated[bool, Flag("-P --service-ports", "Publish the service's ports.", excludes="publish")] = (
+        False
+    )
+    use_aliases: Annotated[bool, Flag("--use-aliases", "Let the service's names lead to this container too.")] = False
     quiet: NoProgress = False
     build: Build = False
     pull: Pull = "policy"
@@ -67,25 +58,40 @@ def run(settings: Settings, options: RunOptions) -> int:
     with open_project(settings.quiet_if(options.quiet), [options.service], Need.CREATE) as backend:
         project = backend.project
         project.output.shows_builds = not options.quiet_build
+        if not isinstance(backend, ContainerBackend):
+            _refuse_flags_for_containers(options)
         if project.definition:
             project.definition = _with_flags(project.definition, options)
-        else:
-            refuse_flags_that_need_a_file(options)
         request = _request(project, options)
         _refuse_conflicts(backend, options)
-        starter = Starter(backend, backend.create(_creation(options)))
+        starter = Starter(backend, backend.prepare_run(_creation(options)))
         starter.start()
         if project.definition:
             starter.wait_for(project.definition.dependencies(options.service))
         return backend.run(request)
 
 
+def _refuse_flags_for_containers(options: RunOptions) -> None:
+    """Refuse the flags that need a build, a pull or an approval. Under ``dev``, a one-off copies a deployed pod."""
+    given = {
+        "--volume": options.volume,
+        "--publish": options.publish,
+        "--service-ports": options.service_ports,
+        "--label": options.label,
+        "--cap-add": options.cap_add,
+        "--cap-drop": options.cap_drop,
+        "--build": options.build,
+        "--pull always": options.pull == "always",
+    }
+    for flag, value in given.items():
+        if value:
+            raise RunByDevError(f"run {flag}")
+
+
 def _creation(options: RunOptions) -> Creation:
-    changes = (options.volume, options.publish, options.service_ports, options.label, options.cap_add, options.cap_drop)
     return Creation(
         services=(options.service,),
         one_off=options.service,
-        changes_one_off=any(changes),
         build=options.build,
         no_recreate=not options.build,  # unlike in Compose: a replaced dependency would lose its files outside volumes
         pull=options.pull,
@@ -125,7 +131,7 @@ def _request(project: Context, options: RunOptions) -> Run:
 
 
 def _refuse_conflicts(backend: Backend[C], options: RunOptions) -> None:
-    """Refuse a name or a port that one of the project's own containers has. Either backend would move the port."""
+    """Refuse a name or a port that one of the project's own containers has. The engine would move the port."""
     project = backend.project
     entries = project.definition.services[options.service].get("ports", ()) if project.definition else ()
     wanted = {(str(entry.get("published")), entry["protocol"]) for entry in entries}

@@ -5,7 +5,7 @@ import threading
 from dataclasses import dataclass
 from typing import Annotated
 
-from sextant._compose.dispatch import open_project
+from sextant._compose.dispatch import open_containers
 from sextant._compose.flags import Argument, Flag, Format
 from sextant._compose.formatting import format_rows, human_size, show_lines
 from sextant._compose.requests import Usage
@@ -38,21 +38,21 @@ class StatsOptions:
 
 def stats(settings: Settings, options: StatsOptions) -> None:
     services = [options.service] if options.service else []
-    with open_project(settings, services) as backend:
-        while True:
-            containers = backend.containers(services, all=options.all, one_offs=True)
-            rows = []
-            for container, usage in zip(containers, in_parallel(backend.usage, containers), strict=True):
-                if usage:
-                    shown_id = container.id if options.no_trunc else container.id[:12]
-                    rows.append({"Container": container.id, "ID": shown_id, "Name": container.name, **_fields(usage)})
-            lines = format_rows(rows, options.format, _COLUMNS | {"Container": "CONTAINER"}, list(_COLUMNS))
-            if sys.stdout.isatty() and not options.no_stream:
-                sys.stdout.write(_CLEAR_SCREEN)
-            show_lines(lines)
-            if options.no_stream:
-                return
-            threading.Event().wait(_PAUSE_SECONDS)
+    backend = open_containers(settings, services, "stats")
+    while True:
+        containers = backend.containers(services, all=options.all, one_offs=True)
+        rows = []
+        for container, usage in zip(containers, in_parallel(backend.usage, containers), strict=True):
+            if usage:
+                shown_id = container.id if options.no_trunc else container.id[:12]
+                rows.append({"Container": container.id, "ID": shown_id, "Name": container.name, **_fields(usage)})
+        lines = format_rows(rows, options.format, _COLUMNS | {"Container": "CONTAINER"}, list(_COLUMNS))
+        if sys.stdout.isatty() and not options.no_stream:
+            sys.stdout.write(_CLEAR_SCREEN)
+        show_lines(lines)
+        if options.no_stream:
+            return
+        threading.Event().wait(_PAUSE_SECONDS)
 
 
 def _fields(usage: Usage) -> dict[str, str]:

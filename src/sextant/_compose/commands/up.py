@@ -2,16 +2,19 @@
 
 import contextlib
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated
 
-from sextant._compose.backend import Backend, C, Follower
+from sextant._compose.backend import Follower
 from sextant._compose.commands.attached import AttachedOptions, AttachedUp
+from sextant._compose.containers.backend import ContainerBackend
 from sextant._compose.creation import Creation
-from sextant._compose.dispatch import Need, open_project
+from sextant._compose.definition import Definition
+from sextant._compose.dispatch import Need, open_containers, open_for_up
 from sextant._compose.engine.client import NoEngineError
+from sextant._compose.engine.project import Container
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import (
     WAIT_SUMMARY,
@@ -20,9 +23,7 @@ from sextant._compose.flags import (
     Services,
     Timeout,
     WaitTimeout,
-    refuse_flags_that_need_a_file,
 )
-from sextant._compose.limits import Limit
 from sextant._compose.output import Output
 from sextant._compose.overrides import scaled
 from sextant._compose.printer import Printer
@@ -43,80 +44,60 @@ class UpOptions(AttachedOptions):
     )
     wait: Annotated[bool, Flag("--wait", WAIT_SUMMARY, excludes=_ATTACHING)] = False
     watch: Annotated[bool, Flag("-w --watch", "Sync or rebuild the services as their files change.")] = False
-    no_start: Annotated[
-        bool, Flag("--no-start", "Only create the containers.", excludes=f"{_ATTACHING} wait", needs_file=True)
-    ] = False
+    no_start: Annotated[bool, Flag("--no-start", "Only create the containers.", excludes=f"{_ATTACHING} wait")] = False
     always_recreate_deps: Annotated[
-        bool, Flag("--always-recreate-deps", "Replace the containers of dependencies too.", needs_file=True)
+        bool, Flag("--always-recreate-deps", "Replace the containers of dependencies too.")
     ] = False
     renew_anon_volumes: Annotated[
-        bool, Flag("-V --renew-anon-volumes", "Replace the containers, with new anonymous volumes.", needs_file=True)
+        bool, Flag("-V --renew-anon-volumes", "Replace the containers, with new anonymous volumes.")
     ] = False
     timeout: Timeout = None
     wait_timeout: WaitTimeout = None
     menu: Annotated[bool, Flag("--menu")] = False
     is_dev: bool = False
-    """Whether the command is ``dev --docker``, which needs containers, and leaves them running."""
+    """Whether the command is ``dev --docker``, which leaves the containers running."""
 
 
 def up(settings: Settings, options: UpOptions) -> int | None:
     if options.menu:
         raise RefusalError("--menu is not supported")
-    limit = Limit.DEV_DOCKER if options.is_dev else None
-    with _opened(settings, options, limit, watches=options.watch) as backend:
-        if definition := backend.project.definition:
-            chosen = options.chosen(definition)
-            for name in (options.exit_code_from, *options.attach):
-                if name and name not in chosen:
-                    raise RefusalError(f"no such service: {name}")
-        if options.watch:
-            _watch_attached(backend, options)
-            return None
-        is_attached = not (options.detach or options.wait or options.no_start)
-        try:
-            services = backend.create(options)
-        except KeyboardInterrupt:
-            if is_attached and backend.may_start_in_create:
-                _stop_after_interruption(backend, options)
-            raise
-        if options.no_start or (definition and not definition.services):
-            return None
-        if is_attached:
-            return AttachedUp(backend, options, services).run()
-        starter = Starter(backend, services)
-        starter.start(options.wait_timeout)
-        if options.wait:
-            starter.wait_until_healthy(options.wait_timeout)
+    backend = open_for_up(settings, options.services)
+    definition = _apply_flags(backend, options)
+    chosen = options.chosen(definition)
+    for name in (options.exit_code_from, *options.attach):
+        if name and name not in chosen:
+            raise RefusalError(f"no such service: {name}")
+    if options.watch:
+        _watch_attached(backend, options)
         return None
+    services = backend.create(options)
+    if options.no_start or not definition.services:
+        return None
+    if not (options.detach or options.wait):
+        return AttachedUp(backend, options, services).run()
+    starter = Starter(backend, services)
+    starter.start(options.wait_timeout)
+    if options.wait:
+        starter.wait_until_healthy(options.wait_timeout)
+    return None
 
 
-@contextlib.contextmanager
-def _opened(
-    settings: Settings, creation: Creation, limit: Limit | None, *, watches: bool = False, need: Need = Need.UP
-) -> Iterator[Backend[Any]]:
-    """Open the project, with the replicas that ``--scale`` asks for."""
-    if creation.no_start and creation.scale:
-        limit = Limit.SCALE_UNSTARTED
-    elif settings.all_resources and not limit and isinstance(creation, UpOptions | CreateOptions):
-        limit = Limit.ALL_RESOURCES
-    need = Need.CREATE if creation.no_start else need
-    with open_project(settings, creation.services, need, limit, watched=creation if watches else None) as backend:
-        project = backend.project
-        project.output.shows_builds = not creation.quiet_build
-        if project.definition:
-            project.definition = scaled(project.definition, creation.scale)
-        else:
-            refuse_flags_that_need_a_file(creation)
-        yield backend
+def _apply_flags(backend: ContainerBackend, creation: Creation) -> Definition:
+    """Apply ``--scale`` and ``--quiet-build`` to the project, and return its definition."""
+    project = backend.project
+    assert project.definition is not None, "only a project with Compose files gets containers"
+    project.output.shows_builds = not creation.quiet_build
+    project.definition = scaled(project.definition, creation.scale)
+    return project.definition
 
 
-def _watch_attached(backend: Backend[C], options: UpOptions) -> None:
+def _watch_attached(backend: ContainerBackend, options: UpOptions) -> None:
     """Watch and print the output until interrupted, and then stop the named services."""
     project = backend.project
     if options.abort_on_container_exit or options.abort_on_container_failure or options.exit_code_from:
         project.output.warn("with --watch, the exit of a container does not end the command")
 
-    def is_shown(container: C) -> bool:
+    def is_shown(container: Container) -> bool:
         started = options.chosen(project.definition) if project.definition else [container.service]
         return container.service in options.shown_services(project, started)
 
@@ -134,7 +115,7 @@ def _watch_attached(backend: Backend[C], options: UpOptions) -> None:
         has_ended.set()
 
 
-def _stop_after_interruption(backend: Backend[C], options: UpOptions) -> None:
+def _stop_after_interruption(backend: ContainerBackend, options: UpOptions) -> None:
     """Stop the named services, also those whose start is under way. Another interruption kills them."""
     project = backend.project
     project.output.event("Compose", "Stopping", "Gracefully Stopping... press Ctrl+C again to force")
@@ -149,12 +130,15 @@ def _stop_after_interruption(backend: Backend[C], options: UpOptions) -> None:
 
 
 def _print_until(
-    has_ended: threading.Event, first: Follower[C], follow_again: Callable[[], Follower[C]], output: Output
+    has_ended: threading.Event,
+    first: Follower[Container],
+    follow_again: Callable[[], Follower[Container]],
+    output: Output,
 ) -> None:
     """Print the containers' output until the command ends, also after they have exited or the cluster has restarted."""
     from sextant.wire.http.messages import TransportError
 
-    follower: Follower[C] | None = first
+    follower: Follower[Container] | None = first
     last_failure = ""
     while not has_ended.is_set():
         try:
@@ -175,10 +159,9 @@ class CreateOptions(Creation):
 
 
 def create(settings: Settings, options: CreateOptions) -> None:
-    with _opened(settings, options, None) as backend:
-        if not backend.project.definition:
-            raise RefusalError("--no-start needs a Compose file")
-        backend.create(options)
+    backend = open_containers(settings, options.services, "create", Need.CREATE)
+    _apply_flags(backend, options)
+    backend.create(options)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -190,8 +173,9 @@ class ScaleOptions:
 def scale(settings: Settings, options: ScaleOptions) -> None:
     names = tuple(text.partition("=")[0] for text in options.assignments)
     creation = Creation(services=names, scale=options.assignments, no_deps=options.no_deps)
-    with _opened(settings, creation, None, need=Need.CREATE) as backend:
-        Starter(backend, backend.create(creation)).start()
+    backend = open_containers(settings, names, "scale", Need.CREATE)
+    _apply_flags(backend, creation)
+    Starter(backend, backend.create(creation)).start()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -203,8 +187,12 @@ class WatchOptions:
 
 def watch(settings: Settings, options: WatchOptions) -> None:
     creation = Creation(services=options.services, quiet_build=options.quiet)
-    with _opened(settings, creation, Limit.NO_UP if options.no_up else None, watches=True) as backend:
-        backend.watch(creation, Printer(backend.project.output), starts=not options.no_up, keeps_dependencies=True)
+    if options.no_up:
+        backend = open_containers(settings, options.services, "watch --no-up", Need.CREATE)
+    else:
+        backend = open_for_up(settings, options.services)
+    _apply_flags(backend, creation)
+    backend.watch(creation, Printer(backend.project.output), starts=not options.no_up, keeps_dependencies=True)
 
 
 UP = Command(UpOptions, up)

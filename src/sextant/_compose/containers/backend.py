@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING
 
 from sextant._compose.backend import AnonymousVolumes, History, Service
 from sextant._compose.containers import describing
+from sextant._compose.definition import Definition
 from sextant._compose.docker_host import default_ps_format
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
 from sextant._compose.engine.follower import Follower, log_query, open_log
 from sextant._compose.engine.lifecycle import ContainerLifecycle, services_of
 from sextant._compose.engine.lines import print_stream
-from sextant._compose.engine.project import Container
+from sextant._compose.engine.project import Container, Project
 from sextant._compose.errors import RefusalError
 from sextant._compose.printer import Printer
 from sextant._compose.requests import Copy, Event, Image, Process, Run, TakeDown, Usage
@@ -23,16 +24,33 @@ from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant._compose.convergence.creation import Convergence
+    from sextant._compose.convergence.takeover import Takeover
     from sextant._compose.creation import Creation
 
 
 class ContainerBackend(ContainerLifecycle):
-    """See ``Backend`` for what each method promises."""
+    """``Backend`` documents the methods that workloads have too. A ``takeover`` ends those of ``dev``."""
 
     ps_headers: Mapping[str, str] = describing.PS_HEADERS
-    may_start_in_create = False
     _convergence: "Convergence"
     """That of the last ``create``, which knows how to make a one-off."""
+
+    def __init__(self, project: Project, takeover: "Takeover | None" = None) -> None:
+        super().__init__(project)
+        self._takeover = takeover
+        self.inherited = takeover.running if takeover else []
+        """The services that ran as workloads when the command began."""
+
+    def chosen(self, definition: Definition, creation: "Creation") -> list[str]:
+        """Return the services that get containers: those that the command asks for, and the inherited ones."""
+        inherited = definition.with_dependencies(name for name in self.inherited if name in definition.services)
+        return list(dict.fromkeys([*creation.chosen(definition), *inherited]))
+
+    def end_workloads(self) -> None:
+        """Remove the workloads that the project is being taken over from, if it still has them."""
+        if self._takeover:
+            self._takeover.remove_workloads()
+            self._takeover = None
 
     def containers(
         self,
@@ -59,9 +77,11 @@ class ContainerBackend(ContainerLifecycle):
         return describing.image_of(self.project, container)
 
     def volumes(self, services: Collection[str]) -> list[JSONObject]:
+        """Return the named volumes that the ``services`` mount, or else all, with the fields of ``volumes``."""
         return describing.volume_rows(self.project, services)
 
     def usage(self, container: Container) -> Usage | None:
+        """Measure a container for about a second. Return None if it is gone."""
         return describing.measure(self.project, container)
 
     def events(self, since: float | None, until: float | None) -> Iterator[Event]:
@@ -88,17 +108,26 @@ class ContainerBackend(ContainerLifecycle):
         return Follower(self.project, printer, is_watched, is_shown)
 
     def wait(self, container: Container) -> int:
+        """Wait for the end of a container's run, and return its exit code."""
         return int(self.project.engine.post(f"{container.path}/wait")["StatusCode"])
 
     def create(self, creation: "Creation") -> list[Service[Container]]:
+        """Get the approvals and images of the chosen services, and make or replace their containers. Start none."""
         from sextant._compose.convergence.creation import Convergence
 
         assert self.project.definition is not None, "a command that creates containers has files"
         self.project.output.builds_use_stdout = not creation.one_off
-        self._convergence = Convergence(self, creation.chosen(self.project.definition), creation)
+        self._convergence = Convergence(self, self.chosen(self.project.definition, creation), creation)
         return services_of(self._convergence.run())
 
+    def prepare_run(self, creation: "Creation") -> list[Service[Container]]:
+        return self.create(creation)
+
     def watch(self, creation: "Creation", printer: Printer, *, starts: bool, keeps_dependencies: bool) -> None:
+        """Sync or rebuild services as their files change, after building and starting them. This does not return.
+
+        With ``keeps_dependencies``, a dependency that exists and has no rules need not be brought up to date.
+        """
         from sextant._compose.watching.loop import Watcher
 
         self.printer = printer
@@ -121,8 +150,10 @@ class ContainerBackend(ContainerLifecycle):
                     f"Bind for 127.0.0.1:{lost[0]} failed: port is already allocated; 'up' takes another"
                 )
 
-    def restarter(self) -> Callable[[Container, int | None], None]:
-        return self.restart
+    def restart_all(self, services: Sequence[Service[Container]], grace_seconds: int | None) -> None:
+        from sextant._compose.steps.restarting import restart_in_place
+
+        restart_in_place(self, services, lambda container: self.restart(container, grace_seconds))
 
     def kill(self, containers: Sequence[Container], signal: str) -> None:
         def kill_one(container: Container) -> None:
@@ -134,6 +165,7 @@ class ContainerBackend(ContainerLifecycle):
     def removing(
         self, services: Sequence[Service[Container]], volumes: AnonymousVolumes
     ) -> AbstractContextManager[None]:
+        """Enclose the calls of ``stop`` and ``remove``, and tidy up afterwards."""
         from sextant._compose.containers.removing import removing
 
         return removing(self.project, _containers_of(services), volumes)

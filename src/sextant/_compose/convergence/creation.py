@@ -2,17 +2,16 @@
 
 All checks, approvals, pulls and builds come first. Then every new container is created, under a temporary name if it
 replaces another. Only then are the old ones stopped, so a setting that the engine refuses leaves the project running.
-A volume or network that is to be replaced is the exception, as its containers have to make way first.
+The exceptions have to make way first: the containers of a volume or network that is replaced, and ``dev``'s workloads.
 """
 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from sextant._compose import labels, ports
-from sextant._compose.backend import Backend
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Names, Place, ServicePlan
 from sextant._compose.convergence.adoption import adopt_volumes
@@ -27,7 +26,7 @@ from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ign
 from sextant._compose.engine.hooks import approved_digests, privileged_digests
 from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.engine.volumes import mounted
-from sextant._compose.errors import RefusalError
+from sextant._compose.errors import NoContainersError, RefusalError
 from sextant._compose.moves import forget_volumes, read_former_services
 from sextant._compose.steps.order import in_order
 from sextant._compose.steps.stopping import handle_orphans
@@ -36,12 +35,8 @@ from sextant._project.workloads.volumes import holds_dependencies
 from sextant.api._project_names import resource_name
 from sextant.foundation.jsonio import JSONObject
 
-
-class EngineBackend(Backend[Container], Protocol):
-    """The backend of containers."""
-
-    @property
-    def project(self) -> Project: ...
+if TYPE_CHECKING:
+    from sextant._compose.containers.backend import ContainerBackend
 
 
 @dataclass(slots=True)
@@ -68,7 +63,7 @@ class _Change:
 class Convergence:
     """Gives the services ``names`` their containers, as the ``creation`` says. It starts none."""
 
-    def __init__(self, backend: EngineBackend, names: Sequence[str], creation: Creation) -> None:
+    def __init__(self, backend: "ContainerBackend", names: Sequence[str], creation: Creation) -> None:
         project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project
@@ -98,7 +93,7 @@ class Convergence:
         project = self._project
         self._networks.require_external()
         self._volumes.declare_external()
-        # Up to 0.3.0, --yes deleted nothing, and scripts pass it.
+        # Scripts pass --yes for the approvals, so it deletes nothing.
         may_ask = not (self._creation.yes or self._creation.no_recreate or self._one_off)
         replaced_volumes = self._volumes.to_replace(may_ask=may_ask)
         users = {one.id: one for key in replaced_volumes for one in self._volumes.users(key)}
@@ -110,6 +105,7 @@ class Convergence:
         self._duplicates = {(one.service, one.number) for one in surplus if one.docker_folder}
         self._networks.create_missing()
         self._networks.require_replaceable()
+        self._backend.end_workloads()
         self._allow_any_port()
         remove_containers(project, list(users.values()), self._creation.timeout)
         for key in replaced_volumes:
@@ -140,11 +136,17 @@ class Convergence:
         if keys := [*keys, *filter(None, [self._one_off])]:
             from sextant._compose.convergence.approvals import approve_services
 
+            self._require_storable(keys)
             approve_services(self._project, self._plan, keys)
             for warning in self._plan.warnings:
                 self._project.output.warn(warning)
             self._volumes.check()
         self._images.provide()
+
+    def _require_storable(self, services: Sequence[str]) -> None:
+        for key in services:
+            if self._plan.services[key].is_too_large:
+                raise NoContainersError(f"the secrets and configs of {key} exceed what a container can hold")
 
     def _changes(self) -> dict[str, _Change]:
         services = {key: plan for key, plan in self._plan.services.items() if key != self._one_off}
@@ -202,11 +204,6 @@ class Convergence:
     def body(self, service: str, number: int, one_off_name: str = "", *, uses_aliases: bool = True) -> JSONObject:
         """Return the body that creates a replica, or a one-off."""
         plan = self._plan.services[service]
-        if plan.is_too_large:
-            raise RefusalError(
-                f"the secrets and configs of {service} are too large for a container\n"
-                "'down', then 'up', moves the project to Kubernetes workloads with its named volumes"
-            )
         image = self._images.of(service)
         referred = {key: self._referred(key, plan) for key in plan.references}
         names = Names(self._networks.names, self._volumes.names, referred)
@@ -290,8 +287,7 @@ class Convergence:
         try:
             present = self._project.engine.get("/sextant/services", {"project": name, "namespace": namespace})
         except EngineError as error:
-            if error.status != NOT_FOUND:  # the node runs 0.4.0 until the next upgrade
-                self._project.output.warn(f"whether this project has its Kubernetes Services is not known: {error}")
+            self._project.output.warn(f"whether this project has its Kubernetes Services is not known: {error}")
             return
         if lost := {key: one.summary["ImageID"] for key, one in kept.items() if resource_name(key) not in present}:
             self._announce(lost)

@@ -1,4 +1,4 @@
-"""Removes a project's containers when ``dev`` or ``watch`` is about to run it as workloads.
+"""Removes a project's containers when ``dev`` is about to run it as workloads.
 
 They may be those of either Compose. All volumes stay, in the claims that the workloads mount.
 The files outside them are set aside, and no container is removed until all of those are safe.

@@ -1,6 +1,7 @@
 """Archives what a container has written outside its mounts, as docs/format/docker.md describes."""
 
 import base64
+import contextlib
 import io
 import os
 import posixpath
@@ -8,6 +9,7 @@ import tarfile
 import tempfile
 from collections.abc import Collection, Iterator
 from datetime import UTC, datetime
+from http import HTTPStatus
 from pathlib import Path
 from typing import IO, Any
 
@@ -27,25 +29,44 @@ _INITS = ("/sbin/docker-init", "/usr/sbin/docker-init")
 
 def set_aside(project: Project, container: Container) -> Path | None:
     """Store a stopped container's new and changed files durably. Return the archive, or None if it has no such file."""
-    assert project.place is not None, "it has containers"
     if not (paths := _written_paths(project, container)):
         return None
-    name, namespace = project.place
-    folder = project.layout.root / "set-aside" / f"{namespace}.{name}"
-    archive = folder / f"v1-{datetime.now(UTC):%Y%m%d-%H%M%S}-{container.service}-{container.id[:12]}.tar"
-    make_dir(folder)
-    with (
-        project.engine.stream("GET", f"{container.path}/export") as export,
-        tempfile.NamedTemporaryFile(dir=folder, prefix=".") as file,
-    ):
+    archive = _archive_path(project, container.service, container.id)
+    with project.engine.stream("GET", f"{container.path}/export") as export, _durable_file(archive) as file:
         for path in sorted(paths - _copy_members(export, paths, file)):
             if not _is_socket(project, container, path):  # which has no content, and no place in an archive
                 raise tarfile.TarError(f"the engine's export lacks {path}")
+    return archive
+
+
+def set_aside_of_pod(project: Project, service: str, container_id: str) -> Path | None:
+    """Like ``set_aside``, for the stopped container of a pod on the engine's node."""
+    with project.engine.stream("GET", "/sextant/written-files", {"container": container_id}) as reply:
+        if reply.status == HTTPStatus.NO_CONTENT:
+            return None
+        archive = _archive_path(project, service, container_id)
+        with _durable_file(archive) as file:
+            file.writelines(reply.pieces())
+    return archive
+
+
+def _archive_path(project: Project, service: str, container_id: str) -> Path:
+    assert project.place is not None, "it has been deployed"
+    name, namespace = project.place
+    folder = project.layout.root / "set-aside" / f"{namespace}.{name}"
+    return folder / f"v1-{datetime.now(UTC):%Y%m%d-%H%M%S}-{service}-{container_id[:12]}.tar"
+
+
+@contextlib.contextmanager
+def _durable_file(path: Path) -> Iterator[IO[bytes]]:
+    """Yield a file that gets the name ``path`` once the block has succeeded and the content is on the disk."""
+    make_dir(path.parent)
+    with tempfile.NamedTemporaryFile(dir=path.parent, prefix=".") as file:
+        yield file
         file.flush()
         os.fsync(file.fileno())
-        archive.hardlink_to(file.name)
-    fsync_dir(folder)
-    return archive
+        path.hardlink_to(file.name)
+    fsync_dir(path.parent)
 
 
 def _written_paths(project: Project, container: Container) -> set[str]:

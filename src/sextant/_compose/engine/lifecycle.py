@@ -22,9 +22,6 @@ class ContainerLifecycle:
         self._runs_pre_stop = runs_pre_stop
         self._restarting_sharers = threading.Lock()
 
-    def starting(self) -> contextlib.AbstractContextManager[None]:
-        return contextlib.nullcontext()
-
     def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
         from sextant._compose.engine.hooks import run_pre_start
 

@@ -106,6 +106,8 @@ class Project(Context):
     """``name`` is Compose's name for it. It has no ``place`` before its first ``up``."""
 
     name: str = ""
+    has_engine = True
+    """False while the cluster is stopped, or if its node has none. The project then has nothing there."""
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
@@ -176,12 +178,16 @@ class Project(Context):
         one_offs: bool = False,
     ) -> list[Container]:
         """Return the active or ``all`` containers of the ``services``, or else of any service, orphans included."""
+        if not self.has_engine:
+            return []
         listed = list_containers(self.engine, f"{labels.PROJECT}={self.name}")
         own = self.own(one for one in listed if not services or one.service in services)
         wanted = (one for one in own if (all or one.is_active) and (one_offs or not one.is_one_off))
         return sorted(wanted, key=lambda one: (one.is_one_off, one.service, one.number))
 
     def volumes(self) -> list[JSONObject]:
+        if not self.has_engine:
+            return []
         return list(filter(self.owns, self.engine.get("/volumes")["Volumes"] or ()))
 
     def networks(self) -> list[JSONObject]:

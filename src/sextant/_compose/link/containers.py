@@ -11,7 +11,6 @@ from sextant._compose import labels
 from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.commands.ps import NoTrunc, OnlyIds
 from sextant._compose.containers import describing
-from sextant._compose.definition import Choice, load_definition
 from sextant._compose.engine.project import Container as EngineContainer
 from sextant._compose.engine.project import Project, place_of
 from sextant._compose.errors import NotBuiltInError, RefusalError
@@ -22,14 +21,12 @@ from sextant._compose.link.commands import session_command
 from sextant._compose.link.selecting import Filters, Names, choose_owner, for_each
 from sextant._compose.output import show
 from sextant._compose.workloads.describing import row_of
-from sextant._compose.workloads.lifecycle import save_unkept_files
 from sextant._compose.workloads.states import has_started
 from sextant._project.records import Record, list_records, read_record
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS, start_service, stop_pods, stop_service
 from sextant.foundation._waiting import Patience
-from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 _SHORTEST_ID = 3  # or "db" could reach any container
@@ -200,7 +197,6 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
     container = await open_container(session, name)
     if container.is_one_off:
         raise RefusalError(f"{name} is a container of 'compose run', which runs only once")
-    await _require_mounts(session, container.service)
     if stops_first:
         await _stop(session, container, grace_seconds)
     service = await _alone(session, container)
@@ -210,31 +206,13 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
         await patience.sleep_or_raise(RefusalError(f"{name} has not started in time: see 'sextant why'"))
 
 
-async def _require_mounts(session: Session, service: str) -> None:
-    """Compare a service's mounts with its Compose files. As in Docker, it also starts when those are gone."""
-    from sextant._project.workloads.requirements import require_mounts_of_existing
-
-    record = session.record
-    if not (record and record.compose_files):
-        return
-    try:
-        definition = load_definition(Choice(record.compose_files, record.compose_name, record.folder, profiles=["*"]))
-    except (SextantError, OSError) as error:
-        session.output.warn(f"the mounts of {service} are not checked: {error}")
-        return
-    assert definition is not None, "its files are named"
-    require_mounts_of_existing(definition.model, definition.boundary, await session.services([service]))
-
-
 async def _stop(session: Session, container: Container, grace_seconds: int | None) -> None:
     if container.is_one_off:
         pod = container.replica.pod
         seconds = pod["spec"]["terminationGracePeriodSeconds"] if grace_seconds is None else grace_seconds
         await stop_pods(session.client, container.name, [pod], seconds)
     else:
-        service = await _alone(session, container)
-        await save_unkept_files(session, [service])
-        await stop_service(session.client, service, grace_seconds)
+        await stop_service(session.client, await _alone(session, container), grace_seconds)
 
 
 async def _alone(session: Session, container: Container) -> ProjectService:

@@ -35,7 +35,6 @@ def start_engine(layout: Layout, *, may_install: bool, yes: bool = False) -> Non
     except NoEngineError as error:
         raise RefusalError(
             f"the cluster runs, but no Docker engine answers at {socket}\n"
-            f"  Sextant 0.3.0 and earlier have none: '{to_type('upgrade', layout=layout)}' restarts on this release.\n"
             "  A node on an external container runtime has none: use 'sextant test --docker -- COMMAND'.\n"
             f"  Otherwise '{to_type('status', layout=layout)}' says what is wrong with the node."
         ) from error

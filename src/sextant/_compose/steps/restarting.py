@@ -13,22 +13,21 @@ from sextant._compose.threads import in_parallel
 def restart_services(
     backend: Backend[C], named: Collection[str], grace_seconds: int | None, *, with_dependents: bool = True
 ) -> None:
-    active = chosen_services(backend, ())
-    followed: Graph = {
-        key: {name: entry for name, entry in needs.items() if entry.get("restart")}
-        for key, needs in graph_of(backend.project, active).items()
-    }
-    names = reachable(dependents(followed), named) if with_dependents else named
-    services = [service for service in active if backend.project.is_chosen(service.name, names)]
-    if restart := backend.restarter():
-        _restart_in_place(backend, services, followed, lambda container: restart(container, grace_seconds))
-    else:
-        _stop_and_start(backend, services, grace_seconds)
+    """Restart the ``named`` services, or else all, and perhaps those that follow them."""
+    names = reachable(dependents(_followed(backend)), named) if with_dependents else named
+    services = [service for service in chosen_services(backend, ()) if backend.project.is_chosen(service.name, names)]
+    backend.restart_all(services, grace_seconds)
 
 
-def _restart_in_place(
-    backend: Backend[C], services: Sequence[Service[C]], followed: Graph, restart: Callable[[C], None]
-) -> None:
+def _followed(backend: Backend[C]) -> Graph:
+    """Return the active services, each with those of its dependencies that have ``restart: true``."""
+    graph = graph_of(backend.project, chosen_services(backend, ()))
+    return {key: {name: entry for name, entry in needs.items() if entry.get("restart")} for key, needs in graph.items()}
+
+
+def restart_in_place(backend: Backend[C], services: Sequence[Service[C]], restart: Callable[[C], None]) -> None:
+    """Call ``restart`` for each container, once the dependencies that its service follows are met again."""
+    followed = _followed(backend)
     starter = Starter(backend, services)
 
     def restart_container(container: C) -> None:
@@ -44,9 +43,8 @@ def _restart_in_place(
     in_order(order, restart_service, starter.cancel)
 
 
-def _stop_and_start(backend: Backend[C], services: Sequence[Service[C]], grace_seconds: int | None) -> None:
-    """All are down at once, so each waits for all of its dependencies. Only the followed ones can keep it down."""
-    backend.check_start(services)
+def stop_and_start(backend: Backend[C], services: Sequence[Service[C]], grace_seconds: int | None) -> None:
+    """Stop all services, and then start them. Each waits for all its dependencies, but needs only the followed ones."""
     for service in services:
         backend.project.output.report(service.containers, "Restarting")
     dependents_first(backend.project, services, lambda service: backend.stop(service, grace_seconds))

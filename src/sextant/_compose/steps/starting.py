@@ -42,11 +42,10 @@ class Starter(Generic[C]):
 
     def start(self, wait_seconds: int | None = None) -> None:
         """Start the containers that do not run. Each service may wait ``wait_seconds`` for its dependencies."""
-        with self._backend.starting():
-            try:
-                in_order(self.graph, partial(self._start_service, wait_seconds), self.cancel)
-            except TimeoutError:
-                raise RefusalError("timeout waiting for dependencies") from None
+        try:
+            in_order(self.graph, partial(self._start_service, wait_seconds), self.cancel)
+        except TimeoutError:
+            raise RefusalError("timeout waiting for dependencies") from None
 
     def wait_until_healthy(self, seconds: int | None) -> None:
         """Wait as ``--wait`` does."""
@@ -94,8 +93,6 @@ class Starter(Generic[C]):
         service, output = self.services[name], self._project.output
         self.wait_for(self.graph[name], wait_seconds)
         self._raise_if_cancelled()
-        if service.is_started:
-            return
         for container in service.containers:
             if container.state != "running":
                 output.event("Container", container.name, "Starting")

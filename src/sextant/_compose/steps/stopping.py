@@ -1,12 +1,16 @@
 """Stops and removes services, each before those that it depends on."""
 
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
-from sextant._compose.backend import AnonymousVolumes, Backend, C, Lifecycle, Service
+from sextant._compose.backend import AnonymousVolumes, C, Lifecycle, Service
 from sextant._compose.context import Context
 from sextant._compose.steps.order import dependents, graph_of, in_order
 from sextant._compose.steps.selecting import one_off_services
 from sextant._compose.threads import in_parallel
+
+if TYPE_CHECKING:
+    from sextant._compose.containers.backend import ContainerBackend
 
 
 def dependents_first(project: Context, services: Sequence[Service[C]], act: Callable[[Service[C]], object]) -> None:
@@ -49,7 +53,7 @@ def takes_orphans(project: Context, *, has_flag: bool) -> bool:
     return has_flag or project.is_set("COMPOSE_REMOVE_ORPHANS")
 
 
-def handle_orphans(backend: Backend[C], grace_seconds: int | None, *, has_flag: bool) -> None:
+def handle_orphans(backend: "ContainerBackend", grace_seconds: int | None, *, has_flag: bool) -> None:
     """Remove, or warn of, the services that the files do not have, and the one-offs that have ended."""
     project = backend.project
     orphans = [service for service in backend.services() if project.is_orphan(service.name)]

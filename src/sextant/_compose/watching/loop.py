@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from sextant._compose.convergence.creation import Convergence, EngineBackend
+from sextant._compose.containers.backend import ContainerBackend
+from sextant._compose.convergence.creation import Convergence
 from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition, load_definition
 from sextant._compose.engine.client import EngineError, NoEngineError
@@ -45,7 +46,7 @@ _FORESEEN = (SextantError, OSError, TransportError)
 class Watcher:
     """Keeps the services that a ``creation`` chooses up to date."""
 
-    def __init__(self, backend: EngineBackend, creation: Creation, printer: Printer) -> None:
+    def __init__(self, backend: ContainerBackend, creation: Creation, printer: Printer) -> None:
         project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project
@@ -75,13 +76,17 @@ class Watcher:
 
     def _define(self, definition: Definition) -> None:
         definition = scaled(definition, self._creation.scale)
-        self.services = {key: WatchedService(definition, key) for key in self._creation.chosen(definition)}
+        self.services = {
+            key: WatchedService(definition, key) for key in self._backend.chosen(definition, self._creation)
+        }
         self._definition = self._project.definition = definition
         for key, service in self.services.items():
             for warning in service.warnings:
                 self._project.output.warn(warning)
             if service.is_built and not service.rules:
-                self._project.output.warn(f"service {key}: its files are not watched, as it has no 'develop.watch'")
+                self._project.output.warn(
+                    f"service {key}: its files are not watched, as it has no 'develop.watch': 'sextant dev' needs none"
+                )
 
     @contextlib.contextmanager
     def _reporting(self) -> Iterator[None]:
@@ -163,7 +168,7 @@ class Watcher:
     def _reload(self) -> None:
         """Read the Compose files again, and mark the services whose definitions have changed."""
         before = self._definition
-        definition = load_definition(self._project.choice, self._creation.services)
+        definition = load_definition(self._project.choice, [*self._creation.services, *self._backend.inherited])
         if not definition or (definition.name, definition.directory) != (before.name, before.directory):
             raise RefusalError(f"the Compose files no longer define the project {before.name}")
         definition.require_complete(self._creation.services)

@@ -1,13 +1,9 @@
-"""Which files are watched for a service, and which services only ``dev``'s loop can keep up to date."""
+"""Which files are watched for a service."""
 
 import copy
-from collections.abc import Sequence
 from pathlib import Path
 
-from sextant._compose.configs.planning import plan_project
-from sextant._compose.configs.plans import Place
 from sextant._compose.definition import Definition
-from sextant._compose.engine.project import Project
 from sextant._project.errors import ComposeWarning
 from sextant._project.sources.watch_rules import WatchAction, WatchRule
 from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot, take_whole_snapshot
@@ -74,17 +70,3 @@ class WatchedService:
 
 def _entries(service: JSONObject) -> list[JSONObject]:
     return list((service.get("develop") or {}).get("watch", ()))
-
-
-def obstacle(project: Project, names: Sequence[str]) -> str:
-    """Say why one of the services is synced only as a workload, or return ""."""
-    definition = project.definition
-    assert definition is not None, "a verb that creates has files"
-    place = Place(*(project.place or (project.name, "default")), project.layout.root)
-    for key in filter(definition.builder_of, names):
-        if not (rules := WatchedService(definition, key).rules):
-            return f"{key} has a 'build' and no 'develop.watch'"
-        is_synced = any(rule.action.startswith("sync") for rule, _ in rules)
-        if is_synced and any(plan.privileges for plan in plan_project(definition, place, [key]).services.values()):
-            return f"{key} has privileges that need an approval"
-    return ""

@@ -1,5 +1,5 @@
-"""The backend of a project that runs as Deployments and Jobs.
+"""Lets ``ps``, ``logs``, ``port``, ``exec``, ``cp``, ``run``, ``restart`` and ``down`` reach the workloads of ``dev``.
 
-Its work is done by coroutines that get a ``cluster.Session``, and that ``backend`` calls from the commands' threads.
-``deploying``, which loads the builders and the whole pipeline, is imported only if something has to change.
+Nothing here creates or changes a workload. The work is done by coroutines that get a ``cluster.Session``, and that
+``backend`` calls from the commands' threads.
 """

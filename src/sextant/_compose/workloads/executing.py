@@ -2,7 +2,7 @@
 
 from sextant._compose.cluster.runtime import NoContainerError
 from sextant._compose.cluster.session import Container, Session
-from sextant._compose.errors import NotRunningError, RefusalError, failed_start
+from sextant._compose.errors import NotRunningError, RefusalError, RunByDevError, failed_start
 from sextant._compose.requests import Process
 from sextant._compose.workloads.written_sources import copying_back
 from sextant.api._projects import State
@@ -15,6 +15,8 @@ from sextant.wire.http.messages import WebSocket
 
 
 async def execute(session: Session, container: Container, process: Process) -> int:
+    if process.is_privileged:
+        raise RunByDevError("exec --privileged")
     if container.replica.state is not State.RUNNING:
         raise NotRunningError(container.service, 0, has_containers=True)
     env = [f"{name}={value}" for name, value in process.env.items()]

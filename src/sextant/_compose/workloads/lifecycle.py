@@ -1,11 +1,9 @@
 """Starts, stops and removes the workload of a service.
 
-A Deployment cannot be applied without starting its pods. So ``create`` leaves a ``PendingStart``, and ``start`` applies
-the workload when its turn has come. The state of the services is polled, and the threads that wait share each answer.
+The state of the services is polled, and the threads that wait share each answer.
 """
 
 import asyncio
-import contextlib
 import math
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -14,18 +12,14 @@ from typing import TYPE_CHECKING
 
 from sextant._compose.backend import Service, Status
 from sextant._compose.cluster.blocking import BlockingSession
-from sextant._compose.cluster.runtime import NoContainerError
 from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.errors import RefusalError
 from sextant._compose.output import show
 from sextant._compose.workloads import states
-from sextant._compose.workloads.pending import PendingStart, SuspendedDeployment
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.api._workloads.rollout import find_problem
-from sextant.api.docker_annotations import KEEP_FILES, STOPPED, listed_names
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS, start_service, stop_service
-from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant._project.copy_back.application_data import ApplicationData
@@ -44,28 +38,13 @@ class WorkloadLifecycle:
         self.project = cluster.session
         self.call = cluster.call
         self._cluster = cluster
-        self._pending: PendingStart | None = None
-        self._deployment: SuspendedDeployment | None = None
-        self._one_off_objects: list[JSONObject] = []
-        """The workload of the one-off that ``create`` has prepared for, and then its Services."""
-        self._has_saved_files = False
         self._listed: list[ProjectService] = []
         self._listed_at = -math.inf
         self._changed_at = -math.inf
         self._listing = asyncio.Lock()
-        self._saving = asyncio.Lock()
 
     def services(self) -> list[Service[Container]]:
         return self._as_services(self.call(self.workloads()))
-
-    @contextlib.contextmanager
-    def starting(self) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:
-            self._resume_deployment(error)
-            raise
-        self._resume_deployment(None)
 
     def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
         yield from self.call(self._start(service.name, raise_if_cancelled))
@@ -74,7 +53,7 @@ class WorkloadLifecycle:
         self.call(self._stop(service, grace_seconds))
 
     def remove(self, service: Service[Container], *, with_volumes: bool) -> None:
-        del with_volumes  # they are claims, which `removing` deletes once the pods are gone
+        del with_volumes  # they are claims, which `taking_down` deletes once the pods are gone
         self.call(self._remove(service))
 
     def statuses(self, service: Service[Container]) -> list[Status]:
@@ -106,16 +85,8 @@ class WorkloadLifecycle:
             newest = _newest(namesakes).workload
             needs = states.dependencies_of(newest, names)
             is_job = newest["kind"] == "Job"
-            services.append(Service(name, containers_of(namesakes), needs, is_job=is_job, is_indivisible=True))
+            services.append(Service(name, containers_of(namesakes), needs, is_job=is_job))
         return services
-
-    def _resume_deployment(self, error: Exception | None) -> None:
-        if deployment := self._deployment:
-            try:
-                self._one_off_objects = deployment.resume(error)
-            finally:
-                self._pending = self._deployment = None
-                self._note_change()
 
     async def _require(self, name: str) -> ProjectService:
         if found := await self.workloads([name]):
@@ -123,23 +94,16 @@ class WorkloadLifecycle:
         raise RefusalError(f'service "{name}" has no container to start')
 
     async def _start(self, name: str, raise_if_cancelled: Callable[[], None]) -> list[Container]:
-        earlier = [one.replica for one in containers_of(await self.workloads([name]))]
-        running = {meta.uid(one.pod) for one in earlier if one.state is State.RUNNING}
-        # Only these are started again: a new pod that has exited by now has had its run.
-        idle = {meta.uid(one.pod) for one in earlier} - running
-        if self._pending:
-            await self._pending.apply(name)
-            self._note_change()
         service = await self._require(name)
+        earlier = service.replicas
+        running = {meta.uid(one.pod) for one in earlier if one.state is State.RUNNING}
+        idle = {meta.uid(one.pod) for one in earlier} - running
         if service.is_scaled_down or any(meta.uid(one.pod) in idle for one in service.current_replicas):
             await start_service(self.project.client, service)
             self._note_change()
         service = await self._wait_for_start(name, raise_if_cancelled)
         current = [one for one in containers_of([service]) if one.replica in service.current_replicas]
-        untouched = [one for one in current if meta.uid(one.replica.pod) in running]
-        if self._pending:
-            self.project.output.report(untouched, "Running")
-        return [one for one in current if one not in untouched]
+        return [one for one in current if meta.uid(one.replica.pod) not in running]
 
     async def _wait_for_start(self, name: str, raise_if_cancelled: Callable[[], None]) -> ProjectService:
         clock = self.project.clock
@@ -167,11 +131,7 @@ class WorkloadLifecycle:
         if service.is_one_off:  # its pod cannot run again, so deleting the pod is its stop
             await session.end_one_off(service.containers[0], grace_seconds)
             return
-        workloads = await self.workloads([service.name])
-        if not self._has_saved_files:
-            async with self._saving:
-                await save_unkept_files(session, workloads)
-        for workload in workloads:
+        for workload in await self.workloads([service.name]):
             await stop_service(session.client, workload, grace_seconds)
         self._note_change()
 
@@ -191,26 +151,8 @@ def _newest(namesakes: Sequence[ProjectService]) -> ProjectService:
     return max(reversed(namesakes), key=lambda service: meta.creation_timestamp(service.workload) or "")
 
 
-async def save_unkept_files(session: Session, services: Sequence[ProjectService]) -> None:
-    """Copy to the folder what a stop would delete: the files of containers that release 0.2.0 has deployed."""
-    pods = (replica.pod for service in services for replica in service.replicas)
-    if unkept := {meta.uid(pod) for pod in pods if not listed_names(pod, KEEP_FILES)}:
-        data = application_data(session)
-        await data.hand_over(lambda writer: meta.uid(writer.pod) in unkept)
-        await data.resume()  # a frozen process would not act on its stop signal
-
-
 def application_data(session: Session) -> "ApplicationData":
     from sextant._project.copy_back.application_data import ApplicationData
 
     tell = partial(show, err=True)
     return ApplicationData(session.client, *session.place, session.layout.build_cache, tell, session.trust.confirm)
-
-
-async def kill_services(session: Session, services: Sequence[ProjectService]) -> None:
-    await save_unkept_files(session, services)
-    for container in containers_of(services):
-        if STOPPED in meta.annotations(container.replica.pod) and container.id:  # the node sits out a grace period
-            with contextlib.suppress(NoContainerError):
-                await session.runtime.signal(container.id, "SIGKILL")
-    await asyncio.gather(*(stop_service(session.client, service, 0) for service in services))

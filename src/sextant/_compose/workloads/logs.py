@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import aclosing
 from datetime import datetime
 from http import HTTPStatus
@@ -17,7 +17,6 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.pod_logs import copy_log
 
-_POLL_SECONDS = 0.1
 _COMEBACK_SECONDS = 3.0
 """The least time to wait for a stopped container's successor, as a pod takes longer to start than a container."""
 
@@ -65,12 +64,7 @@ def _in_period(lines: list[bytes], history: History) -> list[bytes]:
 class PodFollower:
     """The ``Follower`` of pods. A run of a container is known by the runtime's id, and has a task that copies its log.
 
-    With a ``history``, the runs that were there at first begin at that. Without, it is attached: it passes over those
-    that had ended, begins the others at their end, and keeps standard error apart.
-
-    While ``is_starting``, more runs are to come. The services that are ``replaced`` meanwhile have their present
-    containers stopped by the command itself, which is no exit that counts. The ``own_runs`` are those that the command
-    has started before it could attach. They are printed from their first line, and their exits count.
+    The runs that were there at first begin at the ``history``, and later ones at their first line.
     """
 
     def __init__(
@@ -79,23 +73,17 @@ class PodFollower:
         printer: Printer,
         is_watched: Callable[[Container], bool],
         is_shown: Callable[[Container], bool],
-        history: History | None,
-        *,
-        is_starting: Callable[[], bool],
-        replaced: Collection[str],
-        own_runs: Collection[str],
+        history: History,
     ) -> None:
         self._session, self._printer, self._history = cluster.session, printer, history
-        self._is_watched, self._is_shown, self._is_starting = is_watched, is_shown, is_starting
+        self._is_watched, self._is_shown = is_watched, is_shown
         self._feed = Feed[Exit[Container]](cluster)
-        self._before = [one for one in cluster.call(self._containers()) if one.id not in own_runs]
+        self._before = cluster.call(self._containers())
         self._first_runs = {one.id for one in self._before}
         self._ended = {"", *(one.id for one in self._before if one.replica.state is not State.RUNNING)}
-        self._leaving = {one.id for one in self._before if one.service in replaced}
         self._copies: dict[str, list[asyncio.Task[None]]] = {}
         self._last_ending: asyncio.Task[None] | None = None
         self._was_stopped = False
-        self._streams = ("All",) if history else separate_streams()
 
     def exits(self, comeback_seconds: float = 0, *, is_endless: bool = False) -> Iterator[Exit[Container]]:
         seconds = max(comeback_seconds, _COMEBACK_SECONDS) if comeback_seconds else 0
@@ -111,10 +99,8 @@ class PodFollower:
         session = self._session
         self._printer.register(one.short_name for one in self._before if self._is_shown(one))
         for container in self._before:
-            if self._history and container.replica.state is not State.RUNNING:
+            if container.replica.state is not State.RUNNING:
                 await print_log(session, container, self._printer, self._history, **history_query(self._history))
-        while not session.record:  # the first deployment makes it
-            await session.clock.sleep(_POLL_SECONDS)
         async with asyncio.TaskGroup() as group, aclosing(session.changes()) as changes:
             async for _ in changes:
                 if not (await self._update(group) or is_endless or await self._comes_back(group, comeback_seconds)):
@@ -140,8 +126,7 @@ class PodFollower:
                 if run in self._copies:
                     self._ended.add(run)
                     self._was_stopped = is_stopped(container.replica.pod) or container.replica.state is State.REMOVING
-                    counts = not (self._was_stopped and run in self._leaving)
-                    ending = self._conclude(container, code, self._copies.pop(run), self._last_ending, counts=counts)
+                    ending = self._conclude(container, code, self._copies.pop(run), self._last_ending)
                     self._last_ending = group.create_task(ending)
         return any(container.replica.state is not State.EXITED for container in containers)
 
@@ -150,12 +135,9 @@ class PodFollower:
             return []
         query = {"follow": "true"}
         if container.id in self._first_runs:
-            query |= history_query(self._history) if self._history else {"tailLines": "0"}
-        history = self._history or History()
-        copies = (
-            print_log(self._session, container, self._printer, history, stream=one, **query) for one in self._streams
-        )
-        return list(map(group.create_task, copies))
+            query |= history_query(self._history)
+        copy = print_log(self._session, container, self._printer, self._history, stream="All", **query)
+        return [group.create_task(copy)]
 
     async def _conclude(
         self,
@@ -163,23 +145,16 @@ class PodFollower:
         code: int,
         copies: list[asyncio.Task[None]],
         earlier_ending: asyncio.Task[None] | None,
-        *,
-        counts: bool,
     ) -> None:
         """Tell of a run's end after its last line, and after the ends that were seen before it."""
         await asyncio.gather(*copies, *filter(None, [earlier_ending]))
         is_restarting = container.is_active
         if self._is_shown(container):
             self._printer.exited(container.short_name, code, is_restarting=is_restarting)
-        if counts:
-            self._publish(Exit(container, code, is_restarting))
+        self._publish(Exit(container, code, is_restarting))
 
     async def _comes_back(self, group: asyncio.TaskGroup, seconds: float) -> bool:
-        """Whether a container runs after all: the command is still starting it, or another is restarting it."""
-        while self._is_starting():
-            await self._session.clock.sleep(_POLL_SECONDS)
-            if await self._update(group):
-                return True
+        """Whether a container runs after all, as another command is restarting it."""
         if await self._update(group):
             return True
         if not (self._was_stopped and seconds):

@@ -4,8 +4,10 @@ import copy
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from sextant._compose.labels import ANONYMOUS_VOLUMES, AUTO_REMOVE
+from sextant._compose.labels import AUTO_REMOVE
 from sextant._project.errors import DevError
+from sextant._project.sync.paths import SUPERVISOR
+from sextant._project.workloads.volumes import mounted_anonymously
 from sextant.api import docker_annotations
 from sextant.api._projects import (
     CONTAINER_NAME_ANNOTATION,
@@ -19,8 +21,6 @@ from sextant.apimachinery import meta
 from sextant.cri.annotations import DIRECT_STREAMS
 from sextant.foundation.jsonio import JSONObject
 
-RUN_LABEL = "sextant.dev/run"
-"""On a one-off's pod: its own name, by which the Services of its ports select it."""
 _JOB_LABELS = ("controller-uid", "job-name")
 _SERVERS_ANNOTATIONS = (
     REVISION_ANNOTATION,
@@ -68,12 +68,12 @@ def one_off_pod(workload: JSONObject, run: OneOff) -> JSONObject:
         annotations[DIRECT_STREAMS] = run.terminal
     elif run.is_removed:
         annotations[AUTO_REMOVE] = "true"
-    labels = _labels(workload, has_aliases=run.has_aliases) | {ONE_OFF_LABEL: meta.name(workload), RUN_LABEL: name}
+    labels = _labels(workload, has_aliases=run.has_aliases) | {ONE_OFF_LABEL: meta.name(workload)}
     metadata = {"name": name, "namespace": meta.namespace(workload), "labels": labels, "annotations": annotations}
     spec = template["spec"] | {"restartPolicy": "Never", "containers": template["spec"]["containers"][:1]}
     if spec.get("hostname") == meta.name(workload):  # that name must lead to the service, as in `run db psql -h db`
         del spec["hostname"]
-    fresh = docker_annotations.listed_names(workload, ANONYMOUS_VOLUMES)
+    fresh = sorted(mounted_anonymously(workload))
     fresh += map(meta.name, workload["spec"].get("volumeClaimTemplates") or ())
     shared = [volume for volume in spec.get("volumes") or () if volume["name"] not in fresh]
     spec["volumes"] = [*shared, *({"name": volume, "emptyDir": {}} for volume in fresh)]
@@ -97,6 +97,10 @@ def _labels(workload: JSONObject, *, has_aliases: bool) -> dict[str, str]:
 def _set_process(container: JSONObject, run: OneOff) -> None:
     for key in ("startupProbe", "readinessProbe", "livenessProbe", "ports"):
         container.pop(key, None)
+    if tuple(container.get("command") or ())[: len(SUPERVISOR)] == SUPERVISOR:  # its arguments are a whole command line
+        container["command"] = container.pop("args")
+        if run.command:
+            del container["command"]
     if run.entrypoint is not None:
         container.pop("args", None)
         container["command"] = list(map(_literal, [*run.entrypoint, *run.command]))
@@ -113,13 +117,3 @@ def _set_process(container: JSONObject, run: OneOff) -> None:
 
 def _literal(text: str) -> str:
     return text.replace("$", "$$")  # or Kubernetes would expand $(NAME)
-
-
-def publishing(service: JSONObject, pod: JSONObject) -> JSONObject:
-    """Return a copy of the Service of a port that leads to a one-off's live ``pod``, and is deleted with it."""
-    port = service["spec"]["ports"][0]
-    name = f"run-{meta.name(pod).rpartition('-')[2]}-{port.get('protocol', 'TCP').lower()}-{port['port']}"
-    owner = {"apiVersion": "v1", "kind": "Pod", "name": meta.name(pod), "uid": meta.uid(pod)}
-    labels = {key: meta.labels(pod)[key] for key in (PROJECT_LABEL, ONE_OFF_LABEL, RUN_LABEL)}
-    metadata = service["metadata"] | {"name": name, "labels": labels, "ownerReferences": [owner]}
-    return service | {"metadata": metadata, "spec": service["spec"] | {"selector": {RUN_LABEL: meta.name(pod)}}}

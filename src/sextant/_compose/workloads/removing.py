@@ -6,7 +6,6 @@ from functools import partial
 from pathlib import Path
 
 from sextant._compose import ports
-from sextant._compose.backend import AnonymousVolumes
 from sextant._compose.cluster.anonymous import leave_dangling
 from sextant._compose.cluster.removal import Remover, anonymous_claims, named_claims
 from sextant._compose.cluster.session import Session
@@ -66,13 +65,6 @@ class Removal:
         generated = [one.workload for one in self._services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
         await remover.remove_addresses(set(map(meta.name, generated)))
 
-    async def release(self, volumes: AnonymousVolumes) -> None:
-        session, anonymous = self._session, anonymous_in_use(self._services)
-        if volumes is AnonymousVolumes.DELETE:
-            await _remove_volumes(session, [service.name for service in self._services], anonymous, only=anonymous)
-        elif volumes is AnonymousVolumes.LEAVE_DANGLING:
-            await leave_dangling(session.client, *session.place, anonymous)
-
 
 class ProjectRemoval(Removal):
     """That of ``down``, which also ends what belongs to the whole project if no service is left."""
@@ -83,7 +75,7 @@ class ProjectRemoval(Removal):
         self._salvaged = SalvagedFiles(session.client, *session.place, session.layout, partial(show, err=True))
 
     async def begin(self) -> None:
-        await _remember_ports(self._session)
+        await remember_ports(self._session)
         await self._salvaged.request_existing()
         await super().begin()
 
@@ -97,10 +89,14 @@ class ProjectRemoval(Removal):
             await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
             await Deployer(session.client, *session.place).prune((), everywhere=True)
             await self._salvaged.collect_last()
-        if request.deletes_volumes:
-            await _remove_volumes(session, request.services, anonymous_in_use(self._services))
+
+    async def release_volumes(self) -> None:
+        """Delete the volumes if that is asked for, and otherwise leave the disposable anonymous ones dangling."""
+        session, anonymous = self._session, anonymous_in_use(self._services)
+        if self._request.deletes_volumes:
+            await _remove_volumes(session, self._request.services, anonymous)
         else:
-            await self.release(AnonymousVolumes.LEAVE_DANGLING)
+            await leave_dangling(session.client, *session.place, anonymous)
 
 
 async def remove_leftovers(session: Session, named: Sequence[str]) -> bool:
@@ -108,21 +104,22 @@ async def remove_leftovers(session: Session, named: Sequence[str]) -> bool:
     removal = ProjectRemoval(session, [], TakeDown(named, deletes_volumes=False, images=""))
     await removal.begin()
     await removal.end()
+    await removal.release_volumes()
     return not removal.has_left_files
 
 
 async def prepare_move(session: Session, request: TakeDown) -> None:
     """Note what containers need to go on where the workloads end, in case the next ``up`` makes containers."""
     try:
-        if services := await _describe_for_containers(session):
-            write_former_services(session, read_former_services(session) | services)
+        await remember_services(session)
         if request.deletes_volumes:
             forget_volumes(session, list(request.services))
     except (OSError, RefusalError) as error:  # `down` must work on a full disk, and with a damaged file
         session.output.warn(f"containers will not get the host names and anonymous volumes of the workloads: {error}")
 
 
-async def _describe_for_containers(session: Session) -> dict[str, FormerService]:
+async def remember_services(session: Session) -> None:
+    """Store the host names and anonymous volumes of the workloads, for the containers that follow them."""
     claims = await Remover(session.client, *session.place).own(PERSISTENTVOLUMECLAIMS)
     services = {}
     for service in await session.all_services():
@@ -131,10 +128,12 @@ async def _describe_for_containers(session: Session) -> dict[str, FormerService]
         hostname = service.workload["spec"]["template"]["spec"].get("hostname", "")
         is_implied = hostname == meta.name(service.workload)  # any other is the file's, which may drop it
         services[service.name] = FormerService(hostname if is_implied else "", uids)
-    return services
+    if services:
+        write_former_services(session, read_former_services(session) | services)
 
 
-async def _remember_ports(session: Session) -> None:
+async def remember_ports(session: Session) -> None:
+    """Store where the workloads are published, for the containers that follow them."""
     project, namespace = session.place
     listed = await session.client.list(SERVICES, namespace, selection=Selection(labels=f"{PROJECT_LABEL}={project}"))
     ports.remember(session.layout.root, namespace, project, listed["items"] or ())
@@ -164,7 +163,6 @@ async def _remove_volumes(
     services: Collection[str],
     anonymous: Collection[str] = (),
     *,
-    only: Collection[str] | None = None,
     may_remove: Callable[[str, str], bool] = lambda *_: True,
 ) -> None:
     remover, definition = Remover(session.client, *session.place), session.definition
@@ -192,7 +190,7 @@ async def _remove_volumes(
             for name in claims.keys() - external
             if name.startswith(prefix)
         }
-    chosen = sorted(name for name in names if name in claims and (only is None or name in only))
+    chosen = sorted(name for name in names if name in claims)
     unused = [name for name in chosen if may_remove(name, names[name])]
     failures = await asyncio.gather(*(_remove_volume(session, remover, claims[name], names[name]) for name in unused))
     if any(failures):

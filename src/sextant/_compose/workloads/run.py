@@ -1,27 +1,29 @@
 """The container of ``run``: a pod made from the template of its service."""
 
+import contextlib
 import json
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from signal import Signals
 
 from sextant._compose.cluster.blocking import BlockingSession
+from sextant._compose.cluster.runtime import NoContainerError
 from sextant._compose.cluster.session import REMOVED_BY, Container, Session
 from sextant._compose.errors import RefusalError
 from sextant._compose.requests import Run
-from sextant._compose.workloads.attaching import forwarding_signals, relay
+from sextant._compose.signals import forwarding
 from sextant._compose.workloads.executing import run_in, stream_fields
-from sextant._compose.workloads.one_offs import RUN_LABEL, OneOff, one_off_pod, publishing
+from sextant._compose.workloads.one_offs import OneOff, one_off_pod
 from sextant._compose.workloads.written_sources import NotCopiedError
 from sextant._project.deploying.remote_claims import remote_claims
 from sextant._project.workloads.volumes import claims_of
-from sextant.api._projects import FIELD_MANAGER, SOURCES_ANNOTATION, State, replica_of
+from sextant.api._projects import SOURCES_ANNOTATION, State, replica_of
 from sextant.api._workloads.rollout import find_problem
 from sextant.apimachinery import meta
 from sextant.client._projects import CREATION_SECONDS
-from sextant.client.lookup import find
-from sextant.client.resources import PODS, SERVICES
-from sextant.client.rest import Selection
+from sextant.client._stdio.channels import Stdio, converse
+from sextant.client.resources import PODS
 from sextant.cluster.invocation import to_type
 from sextant.cluster.settings import load_settings
 from sextant.foundation import exit_codes
@@ -34,16 +36,15 @@ _SILENT_POLLS = 500
 _IDLE = ("/.sextant/busybox", "sleep", "inf")
 
 
-def run(cluster: BlockingSession, request: Run, objects: list[JSONObject]) -> int:
-    """``objects`` are the service's workload, and then the Services that the one-off may need."""
+def run(cluster: BlockingSession, request: Run, workload: JSONObject) -> int:
+    """Run a one-off of a service's live ``workload``, and return its exit code."""
     session, call = cluster.session, cluster.call
-    workload, *addresses = objects
     one_off = _describe(session, request)
     template = workload["spec"]["template"]
     has_copy = SOURCES_ANNOTATION + template["spec"]["containers"][0]["name"] in meta.annotations(template)
     if has_copy and one_off.command and one_off.is_attached:
         return call(_run_on_copy(session, request.service, workload, one_off))
-    pod = call(_create(session, workload, addresses, one_off))
+    pod = call(_create(session, workload, one_off))
     is_kept = False
     try:
         status = call(_wait_for_start(session, pod))
@@ -53,13 +54,27 @@ def run(cluster: BlockingSession, request: Run, objects: list[JSONObject]) -> in
         if not one_off.is_attached:
             print(status["id"])
             return exit_codes.OK
-        with forwarding_signals(cluster, status["id"], kills_at_third=True):
-            return call(relay(session, status["id"], has_stdin=one_off.has_stdin, has_terminal=bool(one_off.terminal)))
+        with _forwarding_signals(cluster, status["id"]):
+            return call(_relay(session, status["id"], one_off))
     finally:
         if not is_kept:
             call(session.delete_pod(pod))
-        elif addresses and one_off.is_attached:
-            call(_release_ports(session, pod))
+
+
+async def _relay(session: Session, container_id: str, one_off: OneOff) -> int:
+    """Copy input and output until the container ends, and return its exit code."""
+    has_stdin, has_terminal = one_off.has_stdin, bool(one_off.terminal)
+    streams = stream_fields(has_stdin=has_stdin, has_terminal=has_terminal)
+    stream = await session.runtime.stream("Attach", {"containerId": container_id, **streams})
+    return await converse(stream, Stdio.own(passes_stdin=has_stdin), is_raw=has_terminal and has_stdin)
+
+
+def _forwarding_signals(cluster: BlockingSession, container_id: str) -> contextlib.AbstractContextManager[None]:
+    def send(number: Signals) -> None:
+        with contextlib.suppress(NoContainerError):  # it has just ended
+            cluster.call(cluster.session.runtime.signal(container_id, number.name))
+
+    return forwarding(send, kills_at_third=True)
 
 
 def _describe(session: Session, request: Run) -> OneOff:
@@ -81,17 +96,17 @@ def _describe(session: Session, request: Run) -> OneOff:
 
 
 def _entrypoint(session: Session, request: Run) -> Sequence[str] | None:
-    """Return the entry point, unless it is the service's. Without a Compose file, a command replaces it."""
-    if request.entrypoint is not None:
+    """Return the entry point before a command, unless that is the image's. Without a Compose file there is none."""
+    if request.entrypoint is not None or not request.process.command:
         return request.entrypoint
     own = session.definition.services[request.service].get("entrypoint") if session.definition else []
-    return [] if request.process.command and own is not None and not any(own) else None
+    return own if own is None or any(own) else []
 
 
 async def _run_on_copy(session: Session, service: str, workload: JSONObject, one_off: OneOff) -> int:
     """Run a command on an image's copy of the folder. The container outlives it, so that what it writes can be had."""
     idle = replace(one_off, entrypoint=_IDLE, command=(), terminal="", is_removed=False)
-    pod = await _create(session, workload, [], idle)
+    pod = await _create(session, workload, idle)
     is_kept = False
     try:
         if (status := await _wait_for_start(session, pod)).get("reason") == "StartError":
@@ -123,18 +138,9 @@ def _terminal_size() -> str:
     return f"{columns}x{rows}"
 
 
-async def _create(session: Session, workload: JSONObject, addresses: list[JSONObject], one_off: OneOff) -> JSONObject:
-    """Create the pod and its Services. A port that the stopped service still holds leads to the pod instead."""
+async def _create(session: Session, workload: JSONObject, one_off: OneOff) -> JSONObject:
+    """Create the pod on this machine's first node, whose runtime passes its streams on."""
     client, namespace = session.client, meta.namespace(workload)
-    missing = [obj for obj in addresses if not await _is_in_effect(session, obj, namespace)]
-    ports = [obj for obj in addresses if obj["spec"].get("type") == "LoadBalancer"]
-    if held := [obj for obj in ports if obj not in missing]:
-        services = [one for one in await session.all_services() if meta.name(one.workload) == meta.name(workload)]
-        if any(replica.state is State.RUNNING for service in services for replica in service.replicas):
-            raise RefusalError(
-                f"Bind for 127.0.0.1:{held[0]['spec']['ports'][0]['port']} failed: port is already allocated"
-            )
-        one_off = replace(one_off, has_aliases=True)
     pod = one_off_pod(workload, one_off)
     if one_off.is_attached and one_off.is_removed:
         pod["metadata"]["annotations"][REMOVED_BY] = str(os.getpid())
@@ -144,23 +150,7 @@ async def _create(session: Session, workload: JSONObject, addresses: list[JSONOb
         pod["spec"]["nodeSelector"] = {"kubernetes.io/hostname": settings.effective_node_name}
     pod = await client.create(PODS, pod)
     session.output.event("Container", one_off.name, "Created")
-    for obj in missing:
-        if obj in ports:
-            await client.create(SERVICES, publishing(obj, pod))
-        elif one_off.has_aliases:
-            await client.apply(SERVICES, obj, field_manager=FIELD_MANAGER)
     return pod
-
-
-async def _is_in_effect(session: Session, address: JSONObject, namespace: str) -> bool:
-    """Whether a Service exists, and has not released its port to another project."""
-    live = await find(session.client, SERVICES, meta.name(address), namespace)
-    return live is not None and live["spec"]["type"] == address["spec"].get("type", "ClusterIP")
-
-
-async def _release_ports(session: Session, pod: JSONObject) -> None:
-    selection = Selection(labels=f"{RUN_LABEL}={meta.name(pod)}")
-    await session.client.delete_collection(SERVICES, meta.namespace(pod), selection=selection)
 
 
 async def _wait_for_start(session: Session, pod: JSONObject) -> JSONObject:

@@ -6,19 +6,20 @@ import contextlib
 import json
 import os
 from collections.abc import AsyncIterator
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from sextant._docker.api.calls import Call, Routes, json_reply
 from sextant._docker.container import Container
 from sextant._docker.errors import ConflictError, InvalidParameterError, NotFoundError
 from sextant._docker.files.archives import PathNotFoundError
-from sextant._docker.files.changes import list_changes
+from sextant._docker.files.changes import DELETED, has_files, list_changes
 from sextant._docker.files.view import Mount, View
 from sextant._docker.oci.process import user_of
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Response
 
 ROUTES = Routes()
+_SUPERVISOR_HOME = "/.sextant"
 _TAR_TYPE = ("content-type", "application/x-tar")
 _NETWORK_FILES = {"HostsPath": "/etc/hosts", "ResolvConfPath": "/etc/resolv.conf", "HostnamePath": "/etc/hostname"}
 _UNEXPORTABLE = {"dead": "Dead", "removing": "being removed"}
@@ -89,6 +90,34 @@ async def changes(call: Call) -> Reply:
         found = await list_changes(call.engine.daemon.metadata.snapshotter, store.layer_key(container), rootfs)
     documents = [{"Path": os.fsencode(path).decode(errors="replace"), "Kind": kind} for path, kind in found]
     return json_reply(documents or None)
+
+
+@ROUTES.on("GET", "/sextant/written-files")
+async def written_files(call: Call) -> Reply:
+    """Archive what a pod's ``container`` has written outside its mounts, for ``compose up`` before it deletes the pod.
+
+    The reply has no content if there are only folders, the points of its mounts and the state of ``dev``'s supervisor.
+    """
+    metadata = call.engine.daemon.metadata
+    if (container := metadata.state.find_container(call.text("container"))) is None:
+        raise NotFoundError(f"No such container: {call.text('container')}")
+    rootfs = await asyncio.to_thread(metadata.snapshotter.mount, container.snapshot_key)
+    mounts = [mount["containerPath"] for mount in container.config.get("mounts") or ()]
+    written = []
+    for path, kind in await list_changes(metadata.snapshotter, container.snapshot_key, rootfs):
+        is_provided = any(map(PurePosixPath(path).is_relative_to, [*mounts, _SUPERVISOR_HOME]))
+        if kind != DELETED and not is_provided:
+            written.append((path, kind))
+    if not await asyncio.to_thread(has_files, rootfs, written):
+        return Response(204)
+
+    async def pieces() -> AsyncIterator[bytes]:
+        yield b""
+        async with contextlib.aclosing(call.engine.store.archives.read_layer(rootfs, written)) as archive:
+            async for piece in archive:
+                yield piece
+
+    return await _reply_when_ready([("content-type", "application/x-tar")], pieces())
 
 
 def _target(call: Call) -> tuple[Container, str]:

@@ -10,7 +10,7 @@ import errno
 import os
 import posixpath
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from sextant.runtime.image.snapshots import Snapshotter
@@ -46,6 +46,19 @@ def compare(rootfs: Path, layers: Sequence[Path], upper: Path | None) -> list[Ch
             changes[parent] = MODIFIED
             parent = posixpath.dirname(parent)
     return sorted(changes.items(), key=lambda change: change[0].split("/"))
+
+
+def has_files(rootfs: Path, changes: Iterable[Change]) -> bool:
+    """Whether any of the ``changes`` that still exists is something other than a directory."""
+    names: dict[str, list[str]] = {}
+    for path, _kind in changes:
+        directory, _, name = path.rpartition("/")
+        names.setdefault(directory, []).append(name)
+    for directory, changed in names.items():
+        entries = _entries(rootfs, directory)
+        if any(name in entries and not stat.S_ISDIR(entries[name].st_mode) for name in changed):
+            return True
+    return False
 
 
 def _differences(rootfs: Path, layers: Sequence[Path], upper: Path | None) -> Iterator[Change]:

@@ -112,7 +112,7 @@ class Claims:
         directory = await self._directory_of(volume) if volume else None
         if volume is None or directory is None:
             raise ConflictError(
-                f"the claim {namespace}/{name} is not on this node: SEXTANT_COMPOSE_KUBERNETES=1 mounts any claim"
+                f"the claim {namespace}/{name} is no folder of this node: 'sextant dev' can mount any claim"
             )
         if directory == self.directory(meta.name(volume)):
             await self._provision(volume, directory)

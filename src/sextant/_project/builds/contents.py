@@ -97,7 +97,6 @@ def find_contents(
     is_local: bool = True,
     choice: ManifestChoice | None = None,
     has_old_defaults: bool = False,
-    is_exact: bool = False,
 ) -> Contents:
     """Search the folder of the project ``name``. The files in ``chosen``, if any, replace those that would be found.
 
@@ -149,7 +148,7 @@ def find_contents(
     model = models.load(files, None if documented else found_in, profiles, given_name)
     if guesses:
         model, notes = add_implied_builds(model, root, candidates, boundary)
-    compose = translate_model(model, boundary, is_local=is_local, is_exact=is_exact)
+    compose = translate_model(model, boundary, is_local=is_local)
     if choice.reason:
         compose.warnings.insert(0, ComposeWarning(choice.reason))
     origin = _documented_choice(documented, has_sources=bool(candidates)) if documented else ""

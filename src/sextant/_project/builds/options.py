@@ -37,8 +37,8 @@ class DevOptions:
     """The command line that runs the project, for messages."""
     has_old_defaults: bool = False
     """Whether the target is the local cluster, and that keeps the defaults of 0.1.0."""
-    is_exact: bool = False
-    """Whether a Compose file has Compose's exact meaning, where ``dev`` would restart, probe and share a namespace."""
+    for_containers: bool = False
+    """Whether ``compose`` is placing or building the project, which then gets containers and no workloads."""
     any_port: bool = False
     """Whether a free port will do for one that a Compose file publishes."""
 
@@ -53,7 +53,6 @@ class DevOptions:
             is_local=is_local,
             choice=self.choice,
             has_old_defaults=self.has_old_defaults,
-            is_exact=self.is_exact,
         )
 
     def alternative(self, contents: Contents) -> str:

@@ -141,7 +141,7 @@ async def _read_contents(options: DevOptions, namespace: str, contents: Contents
     own = {workloads.describe(obj) for obj in objects}
     objects += [obj for obj in contents.compose.objects if workloads.describe(obj) not in own]
     sources = contents.compose.sources
-    if not (sources or contents.compose.is_exact):
+    if not (sources or options.for_containers):
         sources = _own_sources(root, contents, objects, boundary)
     for source in sources:
         with contextlib.suppress(InvalidArgumentError):  # the build checks again, and reports a malformed recipe

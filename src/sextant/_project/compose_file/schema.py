@@ -14,7 +14,6 @@ from typing import Any
 
 from sextant._project.compose_file import syntax
 from sextant._project.compose_file.shapes import (
-    Extension,
     Key,
     Keys,
     ListOf,
@@ -567,6 +566,5 @@ PROJECT = Record(
         "secrets": MapOf(_SECRET, key_pattern=_NAME),
         "configs": MapOf(_CONFIG, key_pattern=_NAME),
         "models": MapOf(_MODEL),
-        "x-sextant": Extension(),
     }
 )

@@ -22,7 +22,7 @@ from sextant._project.manifests.workloads import (
     section,
 )
 from sextant._project.trust.approval import Trust
-from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
+from sextant.api._projects import EXTERNAL_ANNOTATION
 from sextant.api._workloads.rollout import condition, has_missed_image, is_rolled_out
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
@@ -154,9 +154,6 @@ class Deployer:
                 before = await self._applier.apply(resource, obj)
             before = await wake(self._client, resource, before)
         await self._write(resource, obj, before, applied)
-        if before and MISSING_MOUNTS_ANNOTATION in meta.annotations(before):  # the new version has been checked
-            patch = {"metadata": {"annotations": {MISSING_MOUNTS_ANNOTATION: None}}}
-            await self._client.patch(resource, name, patch, namespace)
 
     async def _record_borrower(self, resource: ResourceType, live: JSONObject, standing: Standing) -> None:
         """Note that two projects use a cluster-wide object. If this one adopts it, its former owner is the borrower."""

@@ -18,7 +18,7 @@ from sextant._project.manifests.workloads import (
     publishes_at_localhost,
     service,
 )
-from sextant.api._projects import EXACT_ANNOTATION, SERVICE_ANNOTATION
+from sextant.api._projects import SERVICE_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import annotation
 from sextant.api.hostports import POLICY_NAMESPACE, PRIVILEGED_PORT_OFFSET, Claim, local_udp_ports
@@ -89,9 +89,9 @@ async def read_ownership(client: RestClient, layout: Layout) -> Ownership:
     return Ownership.configured(table, config_maps)
 
 
-async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject], *, of_scaled_down: bool) -> None:
+async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject]) -> None:
     """Take the ports that Compose services want from those that do not run, and give the node time to close them."""
-    freed, _ = await release_idle_ports(client, objects, of_scaled_down=of_scaled_down)
+    freed, _ = await release_idle_ports(client, objects, of_scaled_down=False)
     deadline = client.clock.monotonic() + _CLOSING_SECONDS
     for port, protocol in freed:
         is_free = _is_free_for_udp if protocol == "udp" else _is_free_for_tcp
@@ -270,12 +270,11 @@ def _tcp_claim(port: int, obj: JSONObject) -> Claim:
 
 def _choose_borrowers(objects: Sequence[JSONObject], ports: LocalPorts) -> None:
     """Offer the registry's port to the Compose services that need neither TLS nor a registry's paths."""
-    is_exact = any(annotation(obj, EXACT_ANNOTATION) for obj in objects)
     registries = list(filter(_runs_registry, objects))
     for obj in filter(publishes_at_localhost, filter(_is_load_balancer, objects)):
         uses_tls = any(port.get("targetPort") in TLS_PORTS for port in obj["spec"].get("ports") or ())
         if not (uses_tls or any(_selects(obj, registry) for registry in registries)):
-            ports.allow_borrowing(obj, anew=is_exact or ports.needs_its_port(obj))
+            ports.allow_borrowing(obj, anew=ports.needs_its_port(obj))
 
 
 def _runs_registry(obj: JSONObject) -> bool:
@@ -339,8 +338,7 @@ def expose(
     gets the Service ``NAME-localhost``. A namespace that may not publish ports gets no endpoint, which is an error only
     for ``main_port``.
     """
-    if not any(annotation(obj, EXACT_ANNOTATION) for obj in objects):  # ``compose`` leaves orphans running
-        ports.inherit(objects)
+    ports.inherit(objects)
     _expose_udp(objects, ports)
     _choose_borrowers(objects, ports)
     balancers, endpoints = [], []

@@ -207,13 +207,13 @@ class ProjectPipeline(abc.ABC):
             await self._check_node(release, release.project.objects)
 
     async def _check_node(self, release: Release, objects: list[JSONObject]) -> list[str]:
-        """Check the node's support. Under ``dev``, a project that separates no services runs without its policies."""
-        policies = _policies_of_dev(release, release.project.objects)
+        """Check the node's support. A project that separates no services runs without its policies."""
+        policies = _network_policies(release, release.project.objects)
         dispensable = [workloads.describe(policy) for policy in policies if not separates_services(policy)]
         return await check_node_support(self.client, objects, self.target.layout, dispensable)
 
     async def _close_to_other_projects(self, release: Release, objects: list[JSONObject]) -> None:
-        if not (policies := _policies_of_dev(release, objects)):
+        if not (policies := _network_policies(release, objects)):
             return
         nodes: list[JSONObject] = []
         with suppress_status(HTTPStatus.FORBIDDEN):  # a pod's own node gets through without a rule
@@ -267,7 +267,7 @@ class ProjectPipeline(abc.ABC):
             await join_networks(self.client, owner, release.project.contents.compose.namespace_labels)
             if low := low_port_services(objects):
                 ask_for_low_ports(low, await self._lowest_port())
-            await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
+            await free_idle_ports(self.client, objects)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]
             local_ports = LocalPorts(services, self.options.name, ownership=ownership, any_port=self.options.any_port)
@@ -315,10 +315,8 @@ class ProjectPipeline(abc.ABC):
             self._told.add(warning)
 
 
-def _policies_of_dev(release: Release, objects: Iterable[JSONObject]) -> list[JSONObject]:
-    """Return those of ``objects`` that stand for a Compose file's networks, unless ``compose`` deploys them."""
-    if release.project.contents.compose.is_exact:
-        return []
+def _network_policies(release: Release, objects: Iterable[JSONObject]) -> list[JSONObject]:
+    """Return those of ``objects`` that stand for a Compose file's networks."""
     policies = (obj for obj in objects if obj["kind"] == "NetworkPolicy")
     return [obj for obj in policies if workloads.describe(obj) not in release.project.manifest_names]
 

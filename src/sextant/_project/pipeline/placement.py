@@ -84,7 +84,7 @@ class Placer:
         """Choose the project's namespace and reserve its names there. Return its record, and a name that is taken.
 
         A project that has objects or an external volume in a namespace stays there. If it cannot move, it may do
-        without its DNS aliases. With Compose's exact meaning, a new project that shares no volume moves anyway.
+        without its DNS aliases. A new project of containers that shares no volume moves anyway.
 
         Raises:
             DevError: its names are taken, and it cannot go elsewhere.
@@ -101,7 +101,7 @@ class Placer:
         neighbours = [other for other in neighbours if not await self._release_names(other, frozenset(objects))]
         conflict = await self._conflict(project, objects, neighbours, own)
         compose = project.contents.compose
-        wants_own = compose.is_exact and not (own or compose.shared_claims or project.manifest_names)
+        wants_own = self._options.for_containers and not (own or compose.shared_claims or project.manifest_names)
         wants_own = wants_own and not _reference_to_own_service(project, self._namespace)
         is_deployed = False
         if (conflict or not own) and all(other.name != name for other in neighbours):
@@ -110,7 +110,7 @@ class Placer:
         if is_deployed and not own:  # by a release that kept no records, and left nothing that had failed
             record = replace(record, has_worked=True)
         external = await self._external_claim(project, record.namespace) if conflict or wants_own else ""
-        external = "" if compose.is_exact else external  # `compose` shares it with any namespace
+        external = "" if self._options.for_containers else external  # `compose` shares it with any namespace
         is_tied = bool(self._is_fixed or is_deployed or record.instead_of or external)
         if conflict and is_tied:
             objects = {name: resource for name, resource in objects.items() if name not in _aliases(project)}
@@ -189,7 +189,7 @@ class Placer:
         namesakes = [record for record in records if record.name == self._options.name]
         moved = [record for record in namesakes if record.instead_of == self._namespace and not self._is_fixed]
         usual = [*moved, *(record for record in namesakes if record.namespace == self._namespace)]
-        if not self._options.is_exact or self._is_fixed:
+        if not self._options.for_containers or self._is_fixed:
             return usual
         # Compose has no -n, so it goes where dev was told to put this folder's project.
         return [*usual, *(record for record in namesakes if record.folder == self._folder and record not in usual)]
@@ -268,7 +268,7 @@ async def settle(
     with lock:
         placer = Placer(client, options, target.namespace, is_fixed=is_fixed, is_running=partial(_is_running, cache))
         record, conflict = await placer.place()
-    if record.instead_of and not options.is_exact:
+    if record.instead_of and not options.for_containers:
         reason = f", as in {record.instead_of} {conflict}" if conflict else ""
         example = to_type("get", "pods", "-n", record.namespace)
         cache.progress(f"{record.name} has a namespace of its own, {record.namespace}{reason}")
@@ -309,7 +309,7 @@ def _reference_to_own_service(project: Project, namespace: str) -> str:
 
 
 def _refusal(conflict: str, namespace: str, options: DevOptions) -> DevError:
-    if options.is_exact:
+    if options.for_containers:
         remedy = "give the service another name, or run 'compose down' in the other project's folder"
         return DevError(f"the project cannot start in the namespace {namespace}, as {conflict}: {remedy}")
     return DevError(

@@ -14,7 +14,7 @@ from sextant._project.sources.boundary import Boundary, OutsideProjectError
 from sextant._project.sources.project import Source
 from sextant._project.sources.watch_rules import WatchAction, WatchRule
 from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot
-from sextant._project.sync.supervisor import STATE
+from sextant._project.sync.paths import STATE
 from sextant.images.building.dockerfile import FILE_NAMES
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.run_inputs import is_dependency_file

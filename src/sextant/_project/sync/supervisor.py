@@ -10,6 +10,7 @@ from pathlib import Path
 
 from sextant._project.builds.building import Artifact
 from sextant._project.manifests import workloads
+from sextant._project.sync.paths import HOME, STATE, SUPERVISOR
 from sextant.api._projects import DEPENDS_ON_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.foundation.jsonio import JSONObject
@@ -20,9 +21,6 @@ from sextant.images.errors import InvalidArgumentError
 
 logger = logging.getLogger("sextant.dev")
 
-HOME = "/.sextant"
-STATE = f"{HOME}/run"
-SUPERVISOR = (f"{HOME}/busybox", "sh", f"{HOME}/supervisor.sh")
 _LABEL = "sextant.dev/supervisor"
 _MAX_STOP_SECONDS = 20
 """A sync must answer within 30 s, its restart included."""

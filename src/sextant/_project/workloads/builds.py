@@ -72,7 +72,7 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
         secrets=secrets,
         substitutes=_take_contexts(service, model),
         builder_options=tuple(_take_builder_options(service)),
-        pulls_bases=service.is_exact and service.take("build.pull", default=False),
+        pulls_bases=service.honours_all_build_keys and service.take("build.pull", default=False),
         contexts=contexts,
     )
 
@@ -84,7 +84,7 @@ def _take_builder_options(service: Service) -> Iterator[str]:
         yield f"--network={service.take('build.network')}"
     elif network == "default":
         service.take("build.network")
-    if not service.is_exact:
+    if not service.honours_all_build_keys:
         return
     if service.take("build.no_cache"):
         yield "--no-cache"
@@ -130,7 +130,7 @@ def _take_contexts(service: Service, model: Model | None) -> dict[str, str]:
             images[name] = rest.removeprefix("//")
         elif kind == "service" and model:
             image = model.document["services"][rest].get("image") or f"{model.document['name']}-{rest}".lower()
-            if service.is_exact or image.removesuffix(":latest") == name.removesuffix(":latest"):
+            if service.honours_all_build_keys or image.removesuffix(":latest") == name.removesuffix(":latest"):
                 images[name] = image  # dev gives no service's image a name, so it can only use one that exists
         if images[name] != UNAVAILABLE:
             del contexts[name]

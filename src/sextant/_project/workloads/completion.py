@@ -111,12 +111,11 @@ def keep_together(
 ) -> None:
     """Pin all of the translation's workloads to ``node`` if one needs its machine, or if it alone ``has_images``.
 
-    One that was left free could take a volume that they share to another node. Those of ``compose`` are always pinned,
-    as its ``exec`` and ``run`` talk to that node's runtime.
+    One that was left free could take a volume that they share to another node.
     """
     own = _own_workloads(translation, objects)
     needs_machine = any(_needs_machine(obj["spec"]["template"], node) for obj in own)
-    if node.name and (has_images or needs_machine or translation.is_exact):
+    if node.name and (has_images or needs_machine):
         for obj in own:
             workloads.pin(obj, node.name)
 

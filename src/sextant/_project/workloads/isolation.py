@@ -99,8 +99,8 @@ def _is_internal(document: JSONMapping, key: str) -> bool:
     return bool(networks) and all(document["networks"][network].get("internal") for network in networks)
 
 
-def refusal_of_workload(document: JSONMapping, key: str, model: Fields, *, is_exact: bool) -> str:
-    """Return why a service must not run as a workload, or "" if it may. ``is_exact`` holds under ``compose``."""
+def refusal_of_workload(document: JSONMapping, key: str, model: Fields) -> str:
+    """Return why a service must not run as a workload, or "" if it may."""
     if lacking := list(protections.impossible_protections(document["services"][key], document)):
         return protections.describe_unprotected(key, lacking)
     if _has_guarded_network(model, document):
@@ -112,8 +112,7 @@ def refusal_of_workload(document: JSONMapping, key: str, model: Fields, *, is_ex
         is_enforced = kind == "seccomp" or (kind == "apparmor" and protections.has_apparmor())
         if is_enforced and profile not in ("unconfined", "docker-default", "builtin"):
             lacking.append(f"security_opt {text}")
-    containers = "'sextant compose up' can, after a 'down'" if is_exact else "'sextant dev --docker' can"
-    remedy = f"a Deployment cannot have that, but the containers of {containers}"
+    remedy = "a Deployment cannot have that, but the containers of 'sextant dev --docker' can"
     return f"{protections.describe_unprotected(key, lacking)}: {remedy}" if lacking else ""
 
 

@@ -64,19 +64,17 @@ def _deployment(service: Service, replicas: int) -> JSONObject:
     spec: JSONObject = {"selector": {"matchLabels": dict(service.template["metadata"]["labels"])}}
     if replicas != 1:
         spec["replicas"] = replicas
-    is_built_by_dev = bool(service.source) and not service.is_exact
-    if not is_built_by_dev or service.pod.get("hostNetwork"):
+    if not service.source or service.pod.get("hostNetwork"):
         spec["strategy"] = {"type": "Recreate"}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": spec}
 
 
 def _ask_for_policy(service: Service, policy: JSONObject) -> None:
-    """Have the node obey a restart policy. Under ``dev``, a service that was running comes back with the node."""
+    """Have the node obey a restart policy. A service that was running comes back with the node."""
     if annotation := restarts.restart_annotation(policy):
         service.annotate(docker_annotations.RESTART, annotation)
-        if not service.is_exact:
-            service.annotate(docker_annotations.STAYS_COMPLETED)
-            service.annotate(docker_annotations.STAYS_ENDED)
+        service.annotate(docker_annotations.STAYS_COMPLETED)
+        service.annotate(docker_annotations.STAYS_ENDED)
     elif policy["MaximumRetryCount"]:
         service.refuse("max_attempts, which limits only the condition on-failure", "deploy.restart_policy.max_attempts")
 

@@ -8,7 +8,6 @@ the same path, and the order is: the mounts of ``volumes_from``, the service's o
 import base64
 import os
 import posixpath
-from dataclasses import dataclass
 from pathlib import Path
 
 from sextant._project.compose_file.loading import Model
@@ -28,15 +27,6 @@ from sextant.foundation.jsonio import JSONObject
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - in the container
 
 
-@dataclass(frozen=True, slots=True)
-class MissingMount:
-    """A writable mount that the service with the key ``service`` does not get. ``target`` is empty if it is unknown."""
-
-    service: str
-    target: str
-    problem: str
-
-
 class _Mount(Part):
     """One of a service's ``Mounts``. ``owner`` is the key of the service that declares it."""
 
@@ -54,8 +44,7 @@ class Mounter:
 
     ``files`` are those that were copied into objects. ``bind_mounts`` has, by service key, each mounted path of this
     machine with its path in the container, and ``written`` those of the paths that containers can write.
-    ``external_claims`` are the names of the claims of ``external`` volumes. ``missing`` has the writable mounts that
-    are refused; that list stays empty for other clusters than the local one.
+    ``external_claims`` are the names of the claims of ``external`` volumes.
     """
 
     def __init__(self, model: Model, boundary: Boundary, warnings: list[ComposeWarning], *, is_local: bool) -> None:
@@ -66,7 +55,6 @@ class Mounter:
         self.bind_mounts: dict[str, list[tuple[Path, str]]] = {}
         self.written: list[Path] = []
         self.external_claims: set[str] = set()
-        self.missing: list[MissingMount] = []
 
     def mount_all(self, service: Service, replicas: int) -> None:
         self.bind_mounts[service.key] = []
@@ -80,13 +68,13 @@ class Mounter:
         self._mount_others(service)
         for hidden in (mount for mount in lasting if mount not in _mounts(service)):
             problem = f"the mount at {hidden['mountPath']}, where a secret or config is mounted too"
-            self._refuse(service, hidden["mountPath"], problem, read_only="readOnly" in hidden)
+            self._refuse(service, hidden["mountPath"], problem)
 
     def _mount(self, service: Service, mount: _Mount, replicas: int) -> None:
         target, read_only = mount.target, mount.is_read_only
         if not target.startswith("/") or target == "/":
             problem = f"the mount at {target!r}, which must be an absolute path other than /"
-            self._refuse(service, target, problem, read_only=read_only)
+            self._refuse(service, target, problem)
             return
         if mount.kind == "volume":
             self._volume(service, mount, replicas)
@@ -99,7 +87,7 @@ class Mounter:
                 _own_tmpfs(service, "volumes", target, f"0:0:{mode:o}", is_local=self._is_local)
         else:
             problem = f"the mount at {target}, which has the type {mount.kind}"
-            self._refuse(service, target, problem, read_only=read_only or mount.kind == "image")
+            self._refuse(service, target, problem)
             return
         service.settle_unread(mount.unread, "volumes.", mount.model.table, f"the mount at {target}")
 
@@ -113,12 +101,8 @@ class Mounter:
             for file in service.take_field(field, ()):
                 self._file(service, kind, Part(file))
 
-    def _refuse(
-        self, service: Service, target: str, problem: str, *, read_only: bool, outside: Path | None = None
-    ) -> None:
+    def _refuse(self, service: Service, target: str, problem: str, outside: Path | None = None) -> None:
         service.refuse(problem, "volumes" if target else "volumes_from", outside)
-        if self._is_local and not read_only:
-            self.missing.append(MissingMount(service.key, target, problem))
 
     def _mounts_of(self, service: Service) -> list[_Mount]:
         """Return the mounts that a service gets from others, and then its own."""
@@ -127,7 +111,7 @@ class Mounter:
         for text in own.get("HostConfig.VolumesFrom", ()):
             if text.partition(":")[0] not in declared:
                 problem = f"volumes_from {text}, which is not a service of the project"
-                self._refuse(service, "", problem, read_only=text.endswith(":ro"))
+                self._refuse(service, "", problem)
         mounts = []
         for key, is_read_only in reversed(volumes.volumes_from(service.key, declared).items()):
             theirs = translate_service(declared[key]).get("HostConfig.Mounts", ())
@@ -148,7 +132,7 @@ class Mounter:
                 self._bind(service, folder / sub_path, target, read_only=not is_writable, may_create=may_create)
                 return
             if rules.is_stored_elsewhere(definition):
-                self._refuse(service, target, rules.STORED_ELSEWHERE.format(key=key), read_only=not is_writable)
+                self._refuse(service, target, rules.STORED_ELSEWHERE.format(key=key))
             elif definition.get("driver_opts"):
                 service.refuse(f"the driver_opts of the volume {key} at {target}: a workload lacks them", "volumes")
             full_name = definition.pop("name")
@@ -195,7 +179,7 @@ class Mounter:
         except OutsideProjectError as error:
             subject, is_required = rules.describe_outside(source, target)
             if is_required:
-                self._refuse(service, target, f"{subject}: {error}", read_only=read_only, outside=source.resolve())
+                self._refuse(service, target, f"{subject}: {error}", outside=source.resolve())
             else:
                 service.warn(f"ignoring {subject}: {error}", "volumes")
             return

@@ -116,8 +116,7 @@ def cluster_services(service: Service, ports: Ports, aliases: Sequence[str], *, 
             obj["spec"]["ports"] = obj["spec"]["ports"] or [dict(_PLACEHOLDER_PORT)]
         elif not (service.source and ports.listed):
             obj["spec"]["clusterIP"] = "None"
-        is_built_by_dev = bool(service.source) and not service.is_exact
-        if not is_built_by_dev or "service_healthy" in service.awaited:  # a name does not wait for health
+        if not service.source or "service_healthy" in service.awaited:  # a name does not wait for health
             obj["spec"]["publishNotReadyAddresses"] = True
         return obj
 
@@ -156,6 +155,4 @@ def _load_balancer(service: Service, name: str, local: int, target: int) -> JSON
     obj["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
     if local in _ports_without_number(service):
         obj["metadata"]["annotations"][workloads.ANY_PORT_ANNOTATION] = "true"
-    if service.is_exact:  # a port does not wait for health
-        obj["spec"]["publishNotReadyAddresses"] = True
     return obj

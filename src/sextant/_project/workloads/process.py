@@ -43,7 +43,8 @@ def _take_settings(service: Service, *, is_local: bool) -> JSONObject:
     settings = {"NetworkMode": service.model.get("HostConfig.NetworkMode")}
     for part, fields in pod.PROCESS_FIELDS.items():
         settings |= {field: service.take_field(f"{part}.{field}") for field in fields if field not in left_out}
-    settings["Env"] = _variables(settings["Env"] or {}, may_unset=service.is_exact)
+    variables = settings["Env"] or {}
+    settings["Env"] = [f"{name}={value}" for name, value in variables.items() if value is not None]
     settings["Cmd"] = settings["Cmd"] or None  # for an empty one, Docker too takes the image's
     settings["SecurityOpt"] = [text for text in settings["SecurityOpt"] or () if not _holds_anyway(text)]
     if settings["StopTimeout"] is not None:
@@ -54,16 +55,6 @@ def _take_settings(service: Service, *, is_local: bool) -> JSONObject:
     cpus = settings["NanoCpus"] / 10**9
     settings["NanoCpus"] = math.ceil(cpus * 1000) * 10**6
     return settings
-
-
-def _variables(values: JSONObject, *, may_unset: bool) -> list[str]:
-    entries = []
-    for name, value in values.items():
-        if value is not None:
-            entries.append(f"{name}={value}")
-        elif may_unset:
-            entries.append(name)
-    return entries
 
 
 def _take_pull_policy(service: Service) -> None:

@@ -52,8 +52,8 @@ class Service:
     source: str = ""
     awaited: frozenset[str] = frozenset()
     template: JSONObject = field(default_factory=dict)
-    is_exact: bool = False
-    """Whether it gets Compose's exact meaning."""
+    honours_all_build_keys: bool = False
+    """Whether ``compose`` builds it. ``dev``, which builds at each edit, ignores keys such as ``no_cache``."""
     unmet: list[Unmet] = field(default_factory=list)
     """What it demands and cannot get."""
     model: Fields = field(init=False, repr=False, compare=False)

@@ -82,7 +82,6 @@ class Translation:
     """Compose's name of the project."""
     files: list[Path] = field(default_factory=list)
     """The Compose files that were read."""
-    is_exact: bool = False
     shared_claims: set[str] = field(default_factory=set)
     """The names of the claims that other projects may use too: those of ``external`` volumes, and of named ones."""
     namespace_labels: dict[str, str] = field(default_factory=dict)
@@ -104,15 +103,15 @@ class Translation:
 
 
 def translate_model(
-    model: Model, boundary: Boundary = UNBOUNDED, *, is_local: bool = True, is_exact: bool = False
+    model: Model, boundary: Boundary = UNBOUNDED, *, is_local: bool = True, honours_all_build_keys: bool = False
 ) -> Translation:
     """Translate a Compose project, whose files and folders must lie within ``boundary``.
 
     Unless it is for the local cluster, the objects use nothing of this machine and nothing that only Sextant has.
-    There, ``is_exact`` leaves out what ``dev`` adds to Compose, such as probes of ports.
+    ``honours_all_build_keys`` is for ``compose``, which takes only the sources and the objects' names.
     """
     file = next((file for file in model.files if file.suffix in (".yaml", ".yml")), Path("compose.yaml"))
-    translator = _Translator(model, boundary, is_local=is_local, is_exact=is_exact and is_local)
+    translator = _Translator(model, boundary, is_local=is_local, honours_all_build_keys=honours_all_build_keys)
     try:
         result = translator.run()
     except DevError as error:
@@ -123,10 +122,11 @@ def translate_model(
 
 
 class _Translator:
-    def __init__(self, model: Model, boundary: Boundary, *, is_local: bool, is_exact: bool) -> None:
+    def __init__(self, model: Model, boundary: Boundary, *, is_local: bool, honours_all_build_keys: bool) -> None:
         self._model, self._boundary, self._is_local = model, boundary, is_local
         files = [file for file in dict.fromkeys(model.files) if file.suffix in (".yaml", ".yml") and file.is_file()]
-        self._result = Translation(name=model.document["name"], files=files, is_exact=is_exact)
+        self._result = Translation(name=model.document["name"], files=files)
+        self._honours_all_build_keys = honours_all_build_keys
         self._mounter = Mounter(model, boundary, self._result.warnings, is_local=is_local)
         self._result.external_claims = self._mounter.external_claims
         self._declared = sorted(map(self._service, model.document["services"]), key=_main_first)
@@ -139,8 +139,6 @@ class _Translator:
         for key, service in services.items():
             self._add_objects(service, services, aliases[key])
             take_keys_without_work(service.model, service.unread)
-            if service.is_exact:  # `compose up` and `logs` read it themselves
-                service.take("attach")
             service.settle_unread(service.unread)
             self._settle_networks(service)
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
@@ -149,7 +147,7 @@ class _Translator:
         result.shared_claims = {volumes.object_name(definition["name"]) for definition in shared}
         if self._is_local:
             result.objects += network_policies(self._model.document, services)
-            command = "'down' and then 'up'" if result.is_exact else "'sextant dev --docker'"
+            command = "'sextant dev --docker'"
             result.warnings += narrowed_ports_warnings({key: one.model for key, one in services.items()}, command)
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
@@ -176,7 +174,13 @@ class _Translator:
         result = self._result
         name = resource_name(key)
         return Service(
-            key, name, unread, result.warnings, awaited=awaited, is_exact=result.is_exact, unmet=result.unmet
+            key,
+            name,
+            unread,
+            result.warnings,
+            awaited=awaited,
+            honours_all_build_keys=self._honours_all_build_keys,
+            unmet=result.unmet,
         )
 
     def _services(self) -> dict[str, Service]:
@@ -256,8 +260,6 @@ class _Translator:
             ports = network.Ports({}, ())
             service.container.pop("ports", None)
             service.container.pop("readinessProbe", None)
-        if service.is_exact:
-            service.container.pop("readinessProbe", None)
         return ports, gateway_names
 
     def _add_objects(self, service: Service, services: Mapping[str, Service], aliases: list[str]) -> None:
@@ -273,7 +275,7 @@ class _Translator:
         if self._is_local:
             workload["metadata"]["annotations"] |= self._compose_names(service) | self._view_of(service, ports)
         healthcheck = take_healthcheck(service)
-        is_awaited = service.is_exact or "service_healthy" in service.awaited  # by `ps` and `up --wait`
+        is_awaited = "service_healthy" in service.awaited
         add_health_probes(service.container, healthcheck, {}, is_awaited=is_awaited)
         volumes_from = volumes.volumes_from(service.key, self._model.document["services"])
         result.deferred[service.name] = ImageDependentSettings(
@@ -286,11 +288,11 @@ class _Translator:
             {services[key].name: read_only for key, read_only in volumes_from.items() if key in services},
             may_pull=service.container["imagePullPolicy"] != "Never",
             has_restart_policy=has_restart_policy,
-            refusal=refusal_of_workload(self._model.document, service.key, service.model, is_exact=service.is_exact),
+            refusal=refusal_of_workload(self._model.document, service.key, service.model),
         )
         own, *synonyms = network.cluster_services(service, ports, aliases, is_local=self._is_local)
         if self._is_local:
-            workloads.section(own, "metadata", "annotations").update(_announcement(service, workload))
+            workloads.section(own, "metadata", "annotations").update(_announcement(workload))
         result.objects += [workload, own, *synonyms]
         result.objects += network.load_balancers(service, ports)
         if self._is_local:
@@ -303,8 +305,6 @@ class _Translator:
         labels = network_labels(document, keys, OWN_NETWORK) | shared
         workloads.section(address, "metadata", "labels").update(labels)
         self._result.namespace_labels |= labels
-        if service.is_exact:
-            workloads.section(service.template, "metadata", "labels").update(shared)
 
     def _view_of(self, service: Service, ports: network.Ports) -> dict[str, str]:
         return docker_view.take_description(service, self._model.document, ports) if self._has_docker_view else {}
@@ -324,11 +324,10 @@ def _probed_port(service: Service, ports: network.Ports) -> int | None:
     return ports.tcp[0] if service.source and ports.tcp else None
 
 
-def _announcement(service: Service, workload: JSONObject) -> dict[str, str]:
+def _announcement(workload: JSONObject) -> dict[str, str]:
     """Return the annotations by which ``why`` knows a service whose workload waits for its dependencies."""
     keys = (_projects.SERVICE_ANNOTATION, _projects.COMPOSE_PROJECT_ANNOTATION, _projects.DEPENDS_ON_ANNOTATION)
-    repeated = {key: workload["metadata"]["annotations"][key] for key in keys}
-    return repeated | ({_projects.EXACT_ANNOTATION: "true"} if service.is_exact else {})
+    return {key: workload["metadata"]["annotations"][key] for key in keys}
 
 
 def _main_first(service: Service) -> tuple[bool, ...]:

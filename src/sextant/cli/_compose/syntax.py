@@ -7,7 +7,6 @@ import click
 from sextant._compose import commands
 from sextant._compose.output import VERSION
 from sextant._compose.settings import Settings
-from sextant.cli._compose.dev_loop import DevLoop
 from sextant.cli._compose.parameters import parameters_of
 from sextant.cli._compose.parsing import ComposeGroup, Verb
 from sextant.cli._conventions.help_command import complete_command
@@ -168,7 +167,7 @@ _VERBS = (
 
 def default_settings() -> Settings:
     """Return the settings of a ``compose`` without flags, which are those that variables give."""
-    return Settings(**compose.make_context("compose", ["ps"]).params, dev=DevLoop())
+    return Settings(**compose.make_context("compose", ["ps"]).params)
 
 
 @click.group(cls=ComposeGroup, commands=_VERBS, params=parameters_of(Settings))
@@ -195,7 +194,7 @@ def compose(context: click.Context, /, **settings: Any) -> None:
         import logging
 
         logging.basicConfig(level=logging.DEBUG)
-    context.obj = Settings(**settings, dev=DevLoop())
+    context.obj = Settings(**settings)
 
 
 @compose.command("help", hidden=True)

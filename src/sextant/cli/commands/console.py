@@ -1,9 +1,8 @@
 """``sextant console``, which opens the web console, and ``sextant run console``, which serves it."""
 
-import contextlib
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 from urllib.parse import urlsplit
@@ -95,7 +94,6 @@ def console(print_url: bool, data_dir: Path | None, port: int | None, connection
         return _serve_for(config, _configuration(port or 0, given), layout, print_url=print_url)
 
     async def ask() -> int:
-        await _check_mounts(layout, config)
         toolbox = await _toolbox(layout, config)
         _show(await request_link(console_directory(layout), CONSOLE_PORT, config, toolbox), print_url=print_url)
         return 0
@@ -108,34 +106,6 @@ def _local_sources(layout: Layout, config: "ClientConfig") -> tuple[dict[str, st
     if not (settings := running_settings(layout, config.server)):
         return {}, False
     return console_sources(settings), any(system.name == "console" for system in chosen(settings))
-
-
-async def _check_mounts(layout: Layout, config: "ClientConfig") -> None:
-    """Compare the local Compose services with their files, which the console's server has no right to read."""
-    if not (running_settings(layout, config.server) and os.access(layout.build_cache / "projects", os.W_OK)):
-        return
-    from sextant._compose.workloads.missing_mounts import mark_missing_mounts
-    from sextant._project.records import list_records, run_lock
-    from sextant.cluster.wiring.remote import remote_endpoint
-
-    with _warning_of_failure("the mounts of Compose services are not checked"):
-        async with remote_endpoint(layout.kubeconfig).client("sextant") as client:
-            for record in await list_records(client):
-                # A cluster could name any files, so a file of this machine must confirm the project.
-                if record.compose_files and run_lock(layout.build_cache, record.name, record.folder).exists():
-                    with _warning_of_failure(f"the mounts of {record.name} are not checked"):
-                        await mark_missing_mounts(client, record)
-
-
-@contextlib.contextmanager
-def _warning_of_failure(consequence: str) -> Iterator[None]:
-    from sextant.foundation.errors import SextantError, one_sentence
-    from sextant.wire.http.messages import TransportError
-
-    try:
-        yield
-    except (SextantError, OSError, TransportError) as error:
-        show(f"warning: {consequence}: {one_sentence(error)}", err=True)
 
 
 async def _toolbox(layout: Layout, config: "ClientConfig") -> "Toolbox | None":
@@ -172,7 +142,6 @@ def _serve_for(config: "ClientConfig", settings: ConsoleConfig, layout: Layout, 
         server, stop = ConsoleServer(settings), asyncio.Event()
         for number in (signal.SIGINT, signal.SIGTERM):
             signals.add_handler(number, stop.set)
-        await _check_mounts(layout, config)
         async with running({"console": server}):
             _show(await server.link(config, await _toolbox(layout, config)), print_url=print_url)
             click.echo(f"serving the console of {config.server} at {server.url}; Ctrl-C stops it", err=True)

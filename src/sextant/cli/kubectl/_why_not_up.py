@@ -55,7 +55,7 @@ def read_files(record: Record | None = None) -> Definition | Finding | None:
             from sextant._project.workloads.translation import translate_model
 
             definition.require_complete(())
-            translate_model(definition.model, definition.boundary, is_local=True, is_exact=True)
+            translate_model(definition.model, definition.boundary, is_local=True, honours_all_build_keys=True)
     except (SextantError, OSError) as error:
         problem, _, details = mask_secrets(str(error)).partition("\n")
         evidence = (Evidence("spec", details),) if details else ()

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from sextant.api._docker_inventory import Container
 from sextant.api._projects import (
-    MISSING_MOUNTS_ANNOTATION,
     PROJECT_LABEL,
     SERVICE_ANNOTATION,
     SOURCES_ANNOTATION,
@@ -78,7 +77,7 @@ async def removal_obstacle(session: Session, service: ProjectService) -> str:
         return f"you need the right to {right} in {meta.namespace(service.workload)}"
     pods = (service.template, *(replica.pod for replica in service.replicas))
     if any(key.startswith(_COPY_MARKS) for pod in pods for key in meta.annotations(pod)):
-        return "it runs a copy of your sources, from which only 'sextant compose rm' brings new files back"
+        return "it runs a copy of your sources, from which only 'sextant compose down' brings new files back"
     return ""
 
 
@@ -115,10 +114,6 @@ async def act_on_service(request: Request, session: Session) -> Response:
         raise failure(403, "Forbidden", f"to {action} {service.name}, you need the right to {right} in {namespace}")
     if action == "remove" and (obstacle := await removal_obstacle(session, service)):
         raise failure(409, "Conflict", f"{service.name} is not removed: {obstacle}")
-    if action in ("start", "restart") and (
-        problem := meta.annotations(service.workload).get(MISSING_MOUNTS_ANNOTATION)
-    ):
-        raise failure(409, "Conflict", problem)
     # A page that is reloaded in the middle of a restart must not leave the service stopped.
     task = asyncio.create_task(_ACTIONS[action](session.client, service))
     session.actions.add(task)

@@ -461,17 +461,3 @@ class WatchLoop:
                 if last_failure != (last_failure := one_sentence(error)):
                     self._progress(f"warning: cannot follow the pods: {last_failure}")
             await self._clock.sleep(_POD_POLL_SECONDS)
-
-
-class QuietWatchLoop(WatchLoop):
-    """The loop of ``compose watch``, which neither prints logs nor says that anything is ready."""
-
-    def __init__(self, pipeline: ProjectPipeline, on_first_release: Callable[[], None]) -> None:
-        super().__init__(pipeline, lambda _: None)
-        self._on_first_release = on_first_release
-
-    async def _conclude(self, release: Release, *, is_first: bool) -> None:
-        if not release.failures:
-            await self._pipeline.clean_up(release)
-        if is_first:
-            self._on_first_release()

@@ -7,8 +7,8 @@ from sextant._project.builds.release import Release
 from sextant._project.deploying.logs import running_containers
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import SYNC_ANNOTATION
+from sextant._project.sync.paths import STATE
 from sextant._project.sync.planning import SyncPlan
-from sextant._project.sync.supervisor import STATE
 from sextant.client.rest import RestClient
 from sextant.dev.filesync.transfer import Container, Outcome, SyncError, UnreachableError
 from sextant.foundation.jsonio import JSONObject

@@ -12,8 +12,8 @@ from sextant._project.builds.building import Artifact
 from sextant._project.errors import DevError
 from sextant._project.sources.languages.template import APP, APP_LINK
 from sextant._project.sources.project import BuildKind
+from sextant._project.sync.paths import SUPERVISOR
 from sextant._project.sync.planning import SyncPlan
-from sextant._project.sync.supervisor import SUPERVISOR
 from sextant.client._remotecommand import PROTOCOLS, communicate, input_of
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient

@@ -152,7 +152,10 @@ def _obstacle(
         return ""
     problem = f"the pod {rivals[0].name} runs as user {user.uid} in a shared volume, and would lose its files there"
     if shares.can_wait and all(rival.uid == user.uid for rival in rivals):
-        remedy = "if that pod is not being replaced, run 'sextant compose stop', which deletes nothing, and start again"
+        remedy = (
+            "if that pod is not being replaced, run 'sextant compose stop', which deletes nothing, and start again. "
+            "Under 'dev', run 'sextant compose down', which keeps the volumes"
+        )
         raise SharerRunsError(f"{problem}: {remedy}")
     return problem
 

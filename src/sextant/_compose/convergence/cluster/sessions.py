@@ -20,13 +20,8 @@ def in_session(
     def call(project: Project, /, *args: Params.args, **kwargs: Params.kwargs) -> Result:
         async def run() -> Result:
             session = Session(project.settings)
-            session.definition = project.definition
-            session.choice = project.choice
-            session.output = project.output
             try:
-                if project.place:  # its containers may outlast its record
-                    lost = Record(*project.place, folder=str(project.folder), compose_name=project.name)
-                    session.record = await read_record(session.client, *project.place) or lost
+                await attach(session, project)
                 return await work(session, *args, **kwargs)
             finally:
                 await session.close()
@@ -34,3 +29,13 @@ def in_session(
         return asyncio.run(run())
 
     return call
+
+
+async def attach(session: Session, project: Project) -> None:
+    """Make a new session that of a project which has already been found."""
+    session.definition = project.definition
+    session.choice = project.choice
+    session.output = project.output
+    if project.place:  # its containers may outlast its record
+        lost = Record(*project.place, folder=str(project.folder), compose_name=project.name)
+        session.record = await read_record(session.client, *project.place) or lost

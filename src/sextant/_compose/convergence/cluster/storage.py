@@ -19,8 +19,9 @@ async def storage_obstacle(session: Session) -> str:
     """Say why containers could not mount the project's volumes, or return ""."""
     classes = (await session.client.list(STORAGECLASSES))["items"] or []
     foreign = {meta.name(one) for one in classes if one["provisioner"] != _LOCAL_PROVISIONER}
-    if (default := default_of(classes, STORAGE_DEFAULTS)) in foreign:  # any image may declare a volume
-        return f"new volumes get the StorageClass {default}"
+    default = default_of(classes, STORAGE_DEFAULTS)
+    if default in foreign and _mounts_volumes(session):
+        return f"new volumes get the StorageClass {default}, which makes no folders of this node"
     for claim in await _existing_claims(session):
         if volume := claim["spec"].get("volumeName"):
             is_elsewhere = await _is_elsewhere(session, volume)
@@ -29,6 +30,12 @@ async def storage_obstacle(session: Session) -> str:
         if is_elsewhere:
             return f"the claim {meta.name(claim)} is no folder of this node"
     return ""
+
+
+def _mounts_volumes(session: Session) -> bool:
+    assert session.definition is not None
+    services = session.definition.services.values()
+    return any(mount["type"] == "volume" for service in services for mount in service.get("volumes", ()))
 
 
 async def _existing_claims(session: Session) -> list[JSONObject]:
@@ -50,7 +57,7 @@ async def _existing_claims(session: Session) -> list[JSONObject]:
 
 async def _is_elsewhere(session: Session, volume_name: str) -> bool:
     volume = await find(session.client, PERSISTENTVOLUMES, volume_name, "")
-    if volume is None:  # neither form can mount it, and the engine says so
+    if volume is None:  # nothing can mount it, and the engine says so
         return False
     if not volume["spec"].keys() & {"local", "hostPath"}:
         return True
