@@ -9,16 +9,17 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
-from typing import TYPE_CHECKING
 
 from sextant._compose import labels, ports
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Names, Place, ServicePlan
 from sextant._compose.convergence.adoption import adopt_volumes
 from sextant._compose.convergence.anonymous import add_anonymous_volumes, anonymous_volumes
+from sextant._compose.convergence.backend import EngineBackend
 from sextant._compose.convergence.images import Images
 from sextant._compose.convergence.names import with_suffix
 from sextant._compose.convergence.networks import Networks
+from sextant._compose.convergence.orphans import handle_orphans
 from sextant._compose.convergence.stopping import dependents_first, remove_containers, stop_containers
 from sextant._compose.convergence.volumes import Volumes
 from sextant._compose.creation import Creation
@@ -29,14 +30,10 @@ from sextant._compose.engine.volumes import mounted
 from sextant._compose.errors import NoContainersError, RefusalError
 from sextant._compose.moves import forget_volumes, read_former_services
 from sextant._compose.steps.order import in_order
-from sextant._compose.steps.stopping import handle_orphans
 from sextant._compose.threads import Background, in_parallel
 from sextant._project.workloads.volumes import holds_dependencies
 from sextant.api._project_names import resource_name
 from sextant.foundation.jsonio import JSONObject
-
-if TYPE_CHECKING:
-    from sextant._compose.containers.backend import ContainerBackend
 
 
 @dataclass(slots=True)
@@ -63,7 +60,7 @@ class _Change:
 class Convergence:
     """Gives the services ``names`` their containers, as the ``creation`` says. It starts none."""
 
-    def __init__(self, backend: "ContainerBackend", names: Sequence[str], creation: Creation) -> None:
+    def __init__(self, backend: EngineBackend, names: Sequence[str], creation: Creation) -> None:
         project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project

@@ -8,11 +8,11 @@ A service keeps its host name and its ports, and one that ran goes on running, e
 import contextlib
 from collections.abc import Collection
 
+from sextant._compose.cluster.blocking import BlockingSession
 from sextant._compose.cluster.session import Container, Session, containers_of
 from sextant._compose.convergence.cluster.sessions import attach, in_session
 from sextant._compose.convergence.set_aside import set_aside_of_pod
 from sextant._compose.definition import load_definition
-from sextant._compose.dispatch import open_session
 from sextant._compose.engine.client import NOT_FOUND, EngineError
 from sextant._compose.engine.project import Project
 from sextant._compose.errors import NO_FILE, RefusalError
@@ -38,7 +38,7 @@ class Takeover:
     def remove_workloads(self) -> None:
         project = self._project
         project.output.progress("note: containers replace this project's Kubernetes workloads, and get their volumes")
-        with contextlib.closing(open_session(project.settings)) as cluster:
+        with contextlib.closing(BlockingSession(Session(project.settings))) as cluster:
             cluster.call(attach(cluster.session, project))
             WorkloadBackend(cluster).make_way_for_containers(self._keep_files)
 

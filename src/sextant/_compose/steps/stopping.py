@@ -1,16 +1,11 @@
 """Stops and removes services, each before those that it depends on."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
-from sextant._compose.backend import AnonymousVolumes, C, Lifecycle, Service
+from sextant._compose.backend import C, Lifecycle, Service
 from sextant._compose.context import Context
 from sextant._compose.steps.order import dependents, graph_of, in_order
-from sextant._compose.steps.selecting import one_off_services
 from sextant._compose.threads import in_parallel
-
-if TYPE_CHECKING:
-    from sextant._compose.containers.backend import ContainerBackend
 
 
 def dependents_first(project: Context, services: Sequence[Service[C]], act: Callable[[Service[C]], object]) -> None:
@@ -51,21 +46,3 @@ def _stop(backend: Lifecycle[C], service: Service[C], grace_seconds: int | None)
 
 def takes_orphans(project: Context, *, has_flag: bool) -> bool:
     return has_flag or project.is_set("COMPOSE_REMOVE_ORPHANS")
-
-
-def handle_orphans(backend: "ContainerBackend", grace_seconds: int | None, *, has_flag: bool) -> None:
-    """Remove, or warn of, the services that the files do not have, and the one-offs that have ended."""
-    project = backend.project
-    orphans = [service for service in backend.services() if project.is_orphan(service.name)]
-    orphans += [service for service in one_off_services(backend) if service.containers[0].state == "exited"]
-    if not orphans:
-        return
-    if takes_orphans(project, has_flag=has_flag):
-        with backend.removing(orphans, AnonymousVolumes.KEEP):
-            stop_and_remove(backend, orphans, grace_seconds)
-    elif not project.is_set("COMPOSE_IGNORE_ORPHANS"):
-        names = " ".join(container.name for service in orphans for container in service.containers)
-        project.output.warn(
-            f"Found orphan containers ([{names}]) for this project. If you removed or renamed this service in your "
-            "compose file, you can run this command with the --remove-orphans flag to clean it up."
-        )

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from sextant._compose.containers.backend import ContainerBackend
+from sextant._compose.convergence.backend import EngineBackend
 from sextant._compose.convergence.creation import Convergence
 from sextant._compose.creation import Creation
 from sextant._compose.definition import Definition, load_definition
@@ -46,7 +46,7 @@ _FORESEEN = (SextantError, OSError, TransportError)
 class Watcher:
     """Keeps the services that a ``creation`` chooses up to date."""
 
-    def __init__(self, backend: ContainerBackend, creation: Creation, printer: Printer) -> None:
+    def __init__(self, backend: EngineBackend, creation: Creation, printer: Printer) -> None:
         project = backend.project
         assert project.definition is not None, "a verb that creates has files"
         self._project = project
