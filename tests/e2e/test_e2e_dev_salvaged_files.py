@@ -52,18 +52,6 @@ def test_files_of_jobs_and_of_pods_deleted_by_hand_are_set_aside(cluster):  # no
     assert {path.name for path in project.folder.iterdir()} == {*own, ".sextant-set-aside"}
 
 
-def test_files_of_a_container_that_keeps_none_outlast_a_stop_of_the_cluster(cluster, release_tree):  # noqa: F811
-    project = deployed_by(release_tree("fourth"), cluster)
-    stopped = cluster.sextant("down")
-    assert "will start again without their files: notes" in stopped.err
-    assert "will set aside what notes wrote" in stopped.err
-    cluster.start("--only", "node")
-    deleted = project.dev("--delete")
-    archived = dict(written_files.set_aside(project.folder))
-    assert archived.keys() >= {"b.pdf", "db.sqlite3"}, deleted.err
-    assert archived["b.pdf"].content == b"uploaded"
-
-
 @pytest.fixture(params=["privileged", without_root])
 def either_cluster(request):
     if request.param == "privileged":

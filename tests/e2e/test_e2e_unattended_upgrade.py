@@ -1,6 +1,7 @@
 """Upgrades and restarts that need no person: a broken build, kills, a full disk, an absent disk, invalid files."""
 
 import contextlib
+import json
 import os
 import random
 import shutil
@@ -134,10 +135,9 @@ def test_a_stopped_cluster_goes_back_from_broken_builds_and_names_what_a_good_on
     layout = Layout(cluster.data_dir)
     try:
         cluster.start("--only", "control-plane", "--port", str(free_port()))
-        restriction = "nginx.ingress.kubernetes.io/auth-tls-secret=default/clients"
-        classed = "kubernetes.io/ingress.class=istio"
-        Kubectl(cluster, "default").ok(
-            f"create ingress shop --rule=a/=a:80 --annotation={restriction} --annotation={classed}"
+        policy = {"metadata": {"name": "shop"}, "spec": {"podSelector": {}, "policyTypes": ["Egress"]}}
+        Kubectl(cluster, "default").apply(
+            json.dumps({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", **policy})
         )
         old = running_fingerprint(layout)
         for broken in (BROKEN_SUPERVISOR, BROKEN_CONTROL_PLANE):
@@ -157,7 +157,7 @@ def test_a_stopped_cluster_goes_back_from_broken_builds_and_names_what_a_good_on
 
         installation.install()
         succeed(cluster, "upgrade")
-        assert "shop will answer 503" in succeed(cluster, "up --detach")
+        assert "default/shop will resolve no names" in succeed(cluster, "up --detach")
         until(lambda: phase_of(layout) is Phase.DONE)
         cluster.stop()
         succeed(cluster, "upgrade --rollback")

@@ -32,11 +32,11 @@ def start_workload(cluster):
     return SteadyWorkload(Kubectl(cluster, "steady"))
 
 
-def assert_unnoticed_upgrade(cluster, workload, *flags, keeps_pid=False):
+def assert_unnoticed_upgrade(cluster, workload, *flags):
     before = supervisor_pid(Layout(cluster.data_dir))
     done = cluster.sextant("upgrade", *flags, timeout=300)
     assert done.code == 0, f"{done.err}\n{cluster.logs()}"
-    assert (supervisor_pid(Layout(cluster.data_dir)) == before) == keeps_pid
+    assert supervisor_pid(Layout(cluster.data_dir)) == before
     assert workload.failed_calls() == [], done.err
     workload.assert_whole()
 
@@ -47,16 +47,15 @@ def test_further_nodes_keep_their_pods_and_the_cluster_its_variables(tmp_path):
         Cluster(tmp_path, [*prefix, "env", "SITE=edge"]).start("--only", "node", "--nodes", "2", "--node-name", "n")
         workload = start_workload(cluster)
         assert "this version already" in cluster.sextant("upgrade").err
-        assert_unnoticed_upgrade(cluster, workload, "--force", keeps_pid=True)
+        assert_unnoticed_upgrade(cluster, workload, "--force")
         assert b"SITE=edge" in Path(f"/proc/{cluster.pid_of('control-plane')}/environ").read_bytes().split(b"\0")
 
 
-@pytest.mark.parametrize("role", ["third", "fourth"])
-def test_a_failed_upgrade_from_a_release_without_a_copy_prints_a_way_back_that_works(role, request, tmp_path):
-    release = request.getfixturevalue(f"{role}_release")
+def test_a_failed_upgrade_from_a_release_without_a_copy_prints_a_way_back_that_works(last_release, tmp_path):
     with network_namespace() as prefix, contextlib.ExitStack() as stack:
         stack.callback((new := Cluster(tmp_path, prefix)).stop)
-        old, kubectl = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={release}/src"]), Kubectl(new, "default")
+        old = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={last_release}/src", "SEXTANT_PRIVATE_COPY=0"])
+        kubectl = Kubectl(new, "default")
         old.start("--only", "node,telemetry", "--node-name", "n")
         workload, pid = start_workload(old), supervisor_pid(Layout(new.data_dir))
         kubectl.ok("create configmap precious")
@@ -126,9 +125,9 @@ def with_systemd(machine):  # noqa: F811 - the fixture
 
 
 @pytest.mark.skipif(bool(why_not_rootless()) or not SYSTEMD.exists(), reason="needs systemd and a rootless node")
-def test_a_rootless_cluster_of_the_third_release_stays_under_its_unit(with_systemd, third_release):
+def test_a_rootless_cluster_of_the_last_release_stays_under_its_unit(with_systemd, last_release):
     new = with_systemd
-    source = shutil.copytree(third_release / "src", new.root / "release")
+    source = shutil.copytree(last_release / "src", new.root / "release")
     old = Cluster(new.root, [*new.prefix, f"PYTHONPATH={source}", "PYTHONDONTWRITEBYTECODE="])
     subprocess.run(["chown", "-R", USER, source], check=True)
 
@@ -149,5 +148,5 @@ def test_a_rootless_cluster_of_the_third_release_stays_under_its_unit(with_syste
     kubectl.ok(f"apply -f {CHECKOUT / 'examples/01-hello/hello.yaml'}")
     until(lambda: "Hello from" in kubectl("get --raw /api/v1/namespaces/default/services/hello:http/proxy/").out)
     kubectl.ok("delete deployment hello --cascade=foreground", timeout=90)
-    assert_unnoticed_upgrade(new, workload, "--force", keeps_pid=True)
+    assert_unnoticed_upgrade(new, workload, "--force")
     assert int(systemctl("show", "--value", "--property=MainPID", "sextant")) == supervisor_pid(Layout(new.data_dir))

@@ -210,10 +210,10 @@ async def test_a_csi_drivers_pod_mounts_at_the_paths_that_it_is_given(pods):
     assert host_state() == before
 
 
-def test_pods_of_the_third_release_keep_running_with_their_volumes(third_release, tmp_path):
+def test_pods_of_the_last_release_keep_running_with_their_volumes(last_release, tmp_path):
     flags = ("--only", "node", "--port", "6443", "--node-name", "node-1")
     with network_namespace() as prefix:
-        old, new = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release / 'src'}"]), Cluster(tmp_path, prefix)
+        old, new = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={last_release / 'src'}"]), Cluster(tmp_path, prefix)
         kubectl = Kubectl(new, "default")
         try:
             old.start(*flags)

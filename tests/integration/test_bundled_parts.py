@@ -41,7 +41,6 @@ from sextant.mesh.model.ingress_tls import certificates
 from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.pilot import Pilot
-from sextant.store.engine import DeleteRangeRequest, PutRequest
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import TransportError
 from tests.support.cli_runner import CliRunner
@@ -236,20 +235,6 @@ async def test_the_mesh_does_not_take_a_failed_discovery_for_absent_kinds(monkey
     monkeypatch.setattr("sextant.mesh.kubernetes.definitions.Discovery", lambda _client: SimpleNamespace(mapper=mapper))
     with pytest.raises(TransportError, match="security"):
         await define(None, installs=False)
-
-
-async def test_stored_crds_stay_while_an_api_server_of_an_earlier_release_needs_them(up, monkeypatch):
-    monkeypatch.setattr("sextant.cluster.bundled.switches.RESYNC_SECONDS", 0.01)
-    key = b"/sextant/apiservers/v1/192.0.2.9:6443"
-    async with up(without=("mesh",)) as cluster:
-        await store_like_the_third_release(cluster, "ServiceEntry")
-        await cluster.api.server.engine.put(PutRequest(key, b'{"ip": "192.0.2.9", "port": 6443}'))
-    async with up() as cluster:
-        await create(cluster.admin, ENTRIES, "kept", "default", spec=ENTRY)
-        assert await names(cluster.admin, CUSTOMRESOURCEDEFINITIONS) == [ENTRIES.group_resource]
-        await cluster.api.server.engine.delete_range(DeleteRangeRequest(key))
-        await becomes(lambda: names(cluster.admin, CUSTOMRESOURCEDEFINITIONS), [])
-        assert await names(cluster.admin, ENTRIES) == ["kept"]
 
 
 async def test_disabled_kinds_are_not_served_and_come_back_with_their_objects(up, tmp_path):

@@ -221,7 +221,7 @@ async def test_a_worker_takes_an_extended_authority_and_never_an_earlier_one(tmp
     rotated = new_authority("kubernetes", now).certificate_pem + first.certificate_pem
     file = tmp_path / "ca.crt"
     async with bare_cluster() as cluster:
-        assert await newer_bundle(cluster.client(), extended) is None, "an earlier release has no such route"
+        assert await newer_bundle(cluster.client(), extended) is None, "this server has no such route"
         await serve_ca_bundle(cluster.api.server, file)
         for later in (extended, rotated):
             file.write_bytes(later)

@@ -1,6 +1,5 @@
-"""A Compose project that runs on a cluster of an earlier release, through an upgrade of that cluster."""
+"""A Compose project that runs on a cluster of the last release, through an upgrade of that cluster."""
 
-import os
 import subprocess
 import sys
 
@@ -9,7 +8,6 @@ import pytest
 from tests.e2e.test_e2e_compose_verbs import HEALTHY, Compose, after, service
 from tests.e2e.test_e2e_dev import needs_buildah
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, needs_node, network_namespace, until
-from tests.support.docker.buildkit import PROGRAMS, require_peers
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -32,8 +30,8 @@ def cluster(tmp_path):
         cluster.stop()
 
 
-def test_a_running_project_outlasts_an_upgrade_and_then_moves_to_containers(cluster, fifth_release, tmp_path):
-    compose = Compose(on_release(fifth_release, cluster), tmp_path / "shop")
+def test_a_running_project_outlasts_an_upgrade(cluster, last_release, tmp_path):
+    compose = Compose(on_release(last_release, cluster), tmp_path / "shop")
     compose.define(top={"volumes": {"data": {}}}, db=DB, web=WEB)
     compose("up -d")
     until(lambda: compose.ask(5094) == "started", 60)
@@ -75,9 +73,9 @@ def deploy(compose, tool):
 
 
 @needs_buildah
-@pytest.mark.parametrize(("role", "tool"), [("fifth", "compose"), ("fifth", "dev"), ("last", "compose")])
-def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, release_tree, tmp_path, role, tool):
-    compose = Compose(on_release(release_tree(role), cluster), tmp_path / "shop")
+@pytest.mark.parametrize("tool", ["compose", "dev"])
+def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, last_release, tmp_path, tool):
+    compose = Compose(on_release(last_release, cluster), tmp_path / "shop")
     (compose.folder / "api").mkdir()
     (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\nUSER 0\n")
     compose.define(api=service(build="api"))
@@ -92,50 +90,3 @@ def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, re
     compose.define(api=service(build="api", stop_grace_period="10s"))
     deploy(compose, tool)
     compose("exec api test ! -e /note")
-
-
-def test_the_way_back_to_a_release_without_the_engine_leaves_no_container_running(cluster, fifth_release, tmp_path):
-    old = on_release(fifth_release, cluster)
-    compose = Compose(old, tmp_path / "shop")
-    compose.define(top={"volumes": {"data": {}}}, db=DB | {"restart": "always"})
-    upgrade(compose, cluster)
-    compose("up -d")
-
-    refused = cluster.sextant("upgrade --rollback", timeout=400)
-    assert refused.code == 1
-    assert "sextant compose -p shop down --remove-orphans" in refused.err
-    assert compose.states() == {"db": "running"}
-
-    forced = cluster.sextant("upgrade --rollback --force", timeout=400)
-    assert (forced.code, "stopping the container shop-db-1" in forced.err) == (0, True), forced.err
-    compose.cluster = old
-    compose("up -d")
-    assert compose("exec db cat /data/index.html").lines == ["started"] * 2
-
-    upgrade(compose, cluster)
-    compose("up -d")
-    assert compose.states() == {"db": "running"}
-    assert compose("exec db cat /data/index.html").lines == ["started"] * 2
-
-
-@needs_buildah
-def test_buildkit_recreates_no_container_of_0_4_0_until_an_edit(cluster, sixth_release, tmp_path):
-    require_peers()
-    cluster.prefix += ["env", f"PATH={os.environ['PATH']}:{PROGRAMS}"]
-    compose = Compose(on_release(sixth_release, cluster), tmp_path / "shop")
-    (compose.folder / "api").mkdir()
-    steps = "USER 0\nCOPY version /\nRUN --mount=type=cache,sharing=locked,target=/a/b echo $$ >/made"
-    (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\n{steps}\n")
-    (compose.folder / "api/version").write_text("1")
-    compose.define(api=service(build="api"))
-    compose("up -d", "BUILDAH_RUNTIME=runc")  # that release would take an installed crun, which refuses hybrid cgroups
-    before = compose("ps -q").lines
-
-    upgrade(compose, cluster)
-    for line in ("up -d", "up -d --build"):
-        compose(line)
-        assert compose("ps -q").lines == before
-
-    (compose.folder / "api/version").write_text("2")
-    assert "exporting to image" in compose("up -d --build").err
-    assert compose("exec api cat /version").lines == ["2"]

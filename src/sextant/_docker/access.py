@@ -31,7 +31,7 @@ class NoEngineError(EngineError):
 
 
 class NotFoundError(EngineError):
-    """The engine lacks the object, or is of an earlier release and lacks the route."""
+    """The engine lacks the object."""
 
 
 class Builder(NamedTuple):
@@ -57,10 +57,7 @@ def client_environment(socket: Path, inherited: Mapping[str, str], *, is_classic
 async def find_builder(socket: Path, *, is_probe: bool = False) -> Builder:
     """Ask the engine for its builder. Unless it ``is_probe``, the engine first pulls and starts BuildKit if it can."""
     target, seconds = ("/sextant/builder?probe=1", _READ_SECONDS) if is_probe else ("/sextant/builder", _PULL_SECONDS)
-    try:
-        answer = await _request(socket, "GET", target, seconds)
-    except NotFoundError:
-        return Builder(False, reason="the cluster runs a release of Sextant without BuildKit")
+    answer = await _request(socket, "GET", target, seconds)
     if answer["Name"] != "buildkit":
         return Builder(False, reason=answer["Reason"], may_pull=answer.get("MayPull", False))
     return Builder(True, answer["Version"], answer["Client"], answer["Address"], gateway=answer.get("Gateway", ""))

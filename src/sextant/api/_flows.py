@@ -121,7 +121,7 @@ class Unrecorded(msgspec.Struct, frozen=True):
     reason: str
     pod: Peer | None = None
     is_off: bool = False
-    """Whether the node is not meant to record: it is configured so, simulated, or of an earlier release."""
+    """Whether the node is not meant to record: it is configured so, or simulated."""
 
 
 class FlowReport(msgspec.Struct, frozen=True):

@@ -18,13 +18,14 @@ from sextant.apiserver.server import ApiServer
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
-from sextant.store.engine import DeleteRangeRequest, Engine, PutRequest, RangeRequest, StoreError, prefix_end
+from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, StoreError, prefix_end
 from sextant.wire.urls import join_host_port
 
 PREFIX: Final = b"/sextant/apiservers/v1/"
 TTL_SECONDS, INTERVAL_SECONDS = 15, 5.0
 _WITHDRAWAL_SECONDS: Final = 3.0
 _FALLBACKS: Final = "fallbackDefinitions"
+"""An API server of 0.5.0 keeps the systems' stored CRDs while another one lacks this key."""
 _log = logging.getLogger("sextant.apiserver")
 
 
@@ -96,12 +97,6 @@ class EndpointReconciler:
         for live in (await slices.list("default"))["items"]:
             if meta.name(live).startswith(f"{SERVICE_NAME}-apiservers-") and _is_surplus(live, set(wanted)):
                 await slices.delete("default", meta.name(live), DeleteOptions(uid=meta.uid(live)))
-
-
-async def has_server_without_fallbacks(engine: Engine) -> bool:
-    """Whether an API server of an earlier release is alive, which serves the systems' kinds only from stored CRDs."""
-    servers = await engine.range(RangeRequest(PREFIX, prefix_end(PREFIX)))
-    return any(_FALLBACKS not in orjson.loads(entry.value) for entry in servers.kvs)
 
 
 def _is_surplus(endpoint_slice: JSONObject, wanted: set[str]) -> bool:

@@ -8,7 +8,7 @@ from sextant.foundation import _fstab
 from sextant.foundation._reporting import CommandError
 
 EXPECTED_VARIABLE = "SEXTANT_EXPECTED_DATA_DIR"
-"""Set by the systemd unit. It is no flag, so that the unit still works after going back to an earlier release."""
+"""Set by the systemd unit."""
 
 
 def is_blank(root: Path) -> bool:

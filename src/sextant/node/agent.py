@@ -267,7 +267,6 @@ class NodeAgent:
             self._config.name,
             own_node,
             self._port_guard,
-            pod_addresses=self._pod_addresses,
             on_tested=self._status_changed,
             publisher=publisher,
             health_checks=health_checks,
@@ -420,13 +419,6 @@ class NodeAgent:
     def _pods(self) -> list[JSONObject]:
         """Return this node's pods, each with the latest status from the status manager."""
         return [self._services.statuses.current(pod) for pod in self._runnable_pods()]
-
-    def _pod_addresses(self) -> list[str]:
-        return [
-            status.get("podIP", "")
-            for pod in self._pods()
-            if (status := pod.get("status") or {}).get("phase") in ("Pending", "Running")
-        ]
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
         """Run kubelet admission for a pod. A rejection is rechecked against a freshly read Node."""

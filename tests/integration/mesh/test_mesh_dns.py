@@ -34,7 +34,7 @@ def addresses(world):
 
 async def lookup(port, host, kind=A):
     """Return the last address of the answer, "" if there is none, or None if nothing answers."""
-    name = b"".join(bytes([len(label)]) + label.encode() for label in f"{host}.sextant.alt.".split("."))
+    name = b"".join(bytes([len(label)]) + label.encode() for label in f"{host}.".split("."))
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.setblocking(False)
         client.connect(("127.0.0.1", port))
@@ -67,10 +67,7 @@ def test_no_entry_takes_the_name_of_a_service():
     )
     listener = document_of(snapshot_for(world, Workload(captures_dns=True), ())[LISTENER].resources["dns"])
     table = listener["listener_filters"][0]["typed_config"]["value"]["server_config"]["inline_dns_table"]
-    assert [domain["name"] for domain in table["virtual_domains"]] == [
-        "db.vms.svc.cluster.local",
-        "db.vms.svc.cluster.local.sextant.alt",
-    ]
+    assert [domain["name"] for domain in table["virtual_domains"]] == ["db.vms.svc.cluster.local"]
 
 
 async def test_envoy_resolves_the_hosts_that_a_sidecar_imports():

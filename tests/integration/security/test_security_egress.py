@@ -123,11 +123,10 @@ async def test_an_old_exemption_allows_nothing_and_an_upgrade_names_it(cluster, 
     async with system_of(cluster, MODELS):
         await shows(cluster, MODELS, DENIED, "old")
     assert mock.paths == []
-    for is_from_0_1 in (False, True):
-        (line,) = await lost_destinations(client, is_from_0_1=is_from_0_1)
-        assert line.startswith(f"inferenceservices default/old will lose access to {mock.address}: ")
+    (line,) = await lost_destinations(client)
+    assert line.startswith(f"inferenceservices default/old will lose access to {mock.address}: ")
     await allow(client, mock.address)
-    assert await lost_destinations(client, is_from_0_1=False) == []
+    assert await lost_destinations(client) == []
 
 
 @pytest.mark.parametrize(

@@ -198,7 +198,7 @@ async def test_files_that_differ_between_control_planes_are_named(layout, etcd, 
         "admission.yaml is missing on cp2",
         "encryption.yaml differs on cp2",
         "scheduler.yaml is missing here, and cp2 has it",
-        "not compared with cp3, which is stopped, starting or of an earlier release",
+        "not compared with cp3, which is stopped or starting",
     ]
 
 

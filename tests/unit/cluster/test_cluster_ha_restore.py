@@ -83,7 +83,7 @@ def test_a_start_finishes_a_restore_that_was_killed_between_its_renames(layout, 
     assert state_of(layout, tmp_path)[0] == RESTORED
 
 
-@pytest.mark.parametrize(("pid", "reason"), [(None, "would go on without this one"), (5, "cp2 .* earlier release")])
+@pytest.mark.parametrize(("pid", "reason"), [(None, "would go on without this one"), (5, "cp2 is still starting")])
 def test_it_is_refused_if_the_others_would_not_follow(layout, monkeypatch, pid, reason):
     monkeypatch.setattr(_on_etcd, "supervisor_pid", lambda _: pid)
     monkeypatch.setattr(_on_etcd, "connect_etcd", MagicMock())

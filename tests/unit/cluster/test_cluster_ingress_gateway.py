@@ -6,7 +6,6 @@ from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, LOCALHOST_SERV
 from sextant.api.hostports import local_ports
 from sextant.client import resources as r
 from sextant.cluster.bundled.ingress import IngressInstaller
-from sextant.cluster.upgrade._affected import find_affected
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.mesh.generate.gateways import gateway_resources
 from sextant.mesh.inject.gateways import classic_gateway
@@ -70,12 +69,3 @@ async def test_address_lists_keep_the_gateway_where_it_sees_addresses(client, an
     await install(client, ingress(**annotations), is_entrance=True)
     pod = (await client.get(r.DEPLOYMENTS, GATEWAY, ROOT))["spec"]["template"]["spec"]
     assert ("requiredDuringSchedulingIgnoredDuringExecution" in pod["affinity"]["nodeAffinity"]) == bool(annotations)
-
-
-async def test_an_upgrade_names_the_ingresses_whose_annotations_will_count(client):
-    await client.create(r.INGRESSCLASSES, ingress_class())
-    for site in (ingress("a", auth_tls_secret="ca"), ingress("b", app_root="/x"), ingress("c")):
-        await client.create(r.INGRESSES, site, "default")
-    closed, changed = await find_affected(client)
-    assert closed.startswith("Ingress default/a will answer 503")
-    assert changed.startswith("Ingress default/b: its annotations")

@@ -17,7 +17,7 @@ from sextant.client.resources import (
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision._object_warnings import object_warnings
-from sextant.cluster.supervision._upgrade_journal import Build
+from sextant.cluster.supervision._upgrade_journal import own_build
 from sextant.cluster.upgrade import procedure
 from sextant.foundation.errors import SextantError
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -57,11 +57,12 @@ def outcome(layout, monkeypatch):
     """Runs an upgrade up to its first change, and returns its error or "goes on"."""
     for name in ("supervisor_pid", "_launcher", "runs_other_code", "checks", "_adopt_variables"):
         monkeypatch.setattr(procedure, name, Mock())
+    monkeypatch.setattr(procedure, "running_build", lambda _: own_build())
     monkeypatch.setattr(procedure, "_plan", Mock(side_effect=SextantError("goes on")))
 
-    async def run(force=False, **flags):
+    async def run(force=False):
         with pytest.raises(SextantError) as raised:
-            await asyncio.to_thread(procedure.upgrade_machine, layout, ClusterSettings(), force=force, **flags)
+            await asyncio.to_thread(procedure.upgrade_machine, layout, ClusterSettings(), force=force)
         return str(raised.value)
 
     return run
@@ -83,7 +84,7 @@ async def test_a_refused_mesh_config_stops_an_upgrade_and_status_names_it(layout
     await client.create(CONFIGMAPS, stored)
     assert (await outcome(), await object_warnings(layout, ClusterSettings())) == ("goes on", [])
     await client.update(CONFIGMAPS, stored | {"data": {"mesh": "discoverySelectors: [{}]"}})
-    assert "the mesh would not start" in await outcome(close_ingresses=True)
+    assert "the mesh would not start" in await outcome()
     assert "istio-system/istio will keep the mesh from starting: discoverySelectors" in capsys.readouterr().err
     assert await outcome(force=True) == "goes on"
     (line,) = await object_warnings(layout, ClusterSettings())
@@ -129,15 +130,10 @@ async def test_an_upgrade_names_the_policies_whose_pods_lose_dns(client, outcome
 
 
 @pytest.mark.ci
-async def test_an_upgrade_closes_an_ingress_only_with_consent_and_status_names_it(layout, client, outcome, monkeypatch):
-    assert await outcome() == "goes on"
+async def test_status_names_a_closed_ingress(layout, client):
     metadata = {"name": "door", "namespace": "default", "annotations": CLOSING}
     spec = {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}
     await client.create(INGRESSES, {"metadata": metadata, "spec": spec})
-    assert "--close-ingresses" in await outcome()
-    assert await outcome(close_ingresses=True) == "goes on"
-    monkeypatch.setattr(procedure, "running_build", lambda _: Build("any", "0.3.0"))
-    assert await outcome() == "goes on", "it is closed already"
     (line,) = await object_warnings(layout, ClusterSettings())
     assert line.startswith("Ingress default/door answers 503")
 

@@ -396,8 +396,8 @@ async def test_external_ips_take_no_address_of_the_cluster(node):
 
 
 async def test_an_old_exemption_allows_nothing_and_an_upgrade_names_it(node, tmp_path):
-    async def lost(*, is_from_0_1=False):
-        lines = await lost_ports(node.admin, Layout(tmp_path), is_from_0_1=is_from_0_1)
+    async def lost():
+        lines = await lost_ports(node.admin, Layout(tmp_path))
         return [line.partition(": ")[0].removeprefix("namespace red will lose its ") for line in lines]
 
     await node.admin.create(r.NAMESPACES, {"metadata": {"name": "red"}})
@@ -409,7 +409,6 @@ async def test_an_old_exemption_allows_nothing_and_an_upgrade_names_it(node, tmp
     exemptions = {"metadata": {"name": hostports.EXEMPTIONS_NAME}, "data": {"claims.v1": record}}
     await node.admin.create(r.CONFIGMAPS, exemptions, "kube-system")
     assert await lost() == [claims[0], claims[3]]
-    assert await lost(is_from_0_1=True) == [claims[0], claims[2]]
     await node.configure("sextant-ports", allow="red 127.0.0.1:16686")
     assert await lost() == [claims[3]]
     assert not (await node.host_port(4317, "TCP"))[0]

@@ -389,11 +389,11 @@ def test_what_cannot_be_consistent_is_refused_with_the_alternative(tmp_path, set
         restore_snapshot(layout, "good", no_containers)
 
 
-def test_the_supervisor_of_an_earlier_release_is_not_waited_for(tmp_path, monkeypatch):
+def test_a_supervisor_that_takes_no_requests_is_not_waited_for(tmp_path, monkeypatch):
     layout, _, now = damaged(tmp_path)
     monkeypatch.setattr(pausing, "OPEN_SECONDS", 0.05)
     assert SupervisorLock(layout.supervisor_lock).acquire()
-    with pytest.raises(SextantError, match="runs an earlier release"):
+    with pytest.raises(SextantError, match="takes no requests"):
         restore_snapshot(layout, "good", no_containers)
     assert state(layout) == now
 

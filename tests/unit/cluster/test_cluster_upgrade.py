@@ -1,13 +1,11 @@
 """What an upgrade rests on: fingerprints, kept configuration, and the quorum check."""
 
-import contextlib
 import socket
-import sqlite3
 import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import click
 import pytest
@@ -19,7 +17,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import _code_copies, _deferred_check, backups
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
-from sextant.cluster.upgrade import _affected, _lost_protections, checks, containers, launchers, procedure
+from sextant.cluster.upgrade import _affected, checks, containers, launchers, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
 from sextant.cluster.upgrade.launchers import Detached
 from sextant.cluster.wiring.identity import ensure_identity
@@ -131,7 +129,7 @@ def test_the_upgrade_of_a_stopped_cluster_says_what_it_has_not_checked(tmp_path,
     for _ in range(2):
         assert procedure.upgrade_machine(layout, ClusterSettings(), force=False) == 0
         assert "were not looked for" in capsys.readouterr().err
-        assert _deferred_check.pending_origin(layout) == "0.1.0"
+        assert _deferred_check.is_pending(layout)
         save_settings(layout, ClusterSettings())  # as a failed start does
 
 
@@ -149,49 +147,18 @@ def test_a_start_whose_failure_was_shown_is_not_repeated(tmp_path, monkeypatch, 
     assert not launcher.layout.supervisor_log.exists()
 
 
-def test_a_rollback_that_would_open_something_names_it_and_stops_nothing(tmp_path, monkeypatch):
-    def ingress(name, annotation):
-        annotations = {f"nginx.ingress.kubernetes.io/{annotation}": "x"}
-        return {"metadata": {"namespace": "shop", "name": name, "annotations": annotations}}
-
-    removed = {"metadata": {"name": "sextant-removed-nodes.v1"}, "data": {"stolen": "1798404552", "worker-7": "1"}}
-    lists = [{"items": [ingress("admin", "auth-secret"), ingress("public", "rewrite-target")]}, {"items": [removed]}]
-    monkeypatch.setattr(_lost_protections, "load_file", Mock())
-    monkeypatch.setattr(_lost_protections, "connect", lambda *_, **__: AsyncMock(list=AsyncMock(side_effect=lists)))
-    monkeypatch.setattr(procedure, "stop_systems", stop := Mock())
-    (tmp_path / "telemetry").mkdir()
-    with contextlib.closing(sqlite3.connect(tmp_path / "telemetry/explorer.db")) as database:
-        database.executescript("""
-            CREATE TABLE spans (resource);
-            CREATE TABLE logs AS SELECT '{"sextant.injected":"true"}' AS resource;
-        """)
-    with pytest.raises(SextantError, match=r"(?s)shop/admin.*stolen.*16686.*nothing was stopped") as refusal:
-        procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
-    assert "public" not in str(refusal.value)
-    assert "worker-7" not in str(refusal.value)
-    stop.assert_not_called()
-    procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=True)
-    stop.assert_called_once()
-
-
-def test_what_a_rollback_could_not_check_counts_as_lost(tmp_path):
-    [line] = _lost_protections.lost_protections(Layout(tmp_path), ClusterSettings())
-    assert "could not be listed" in line
-
-
-@pytest.mark.parametrize("command", [procedure.upgrade_machine, procedure.prepare_rollback])
 @pytest.mark.parametrize(
     ("pid", "force", "outcome"),
     [(7, False, "--force goes on regardless"), (7, True, "next check"), (1, True, "replace the container$")],
 )
-def test_force_overrides_only_the_guess_that_the_container_ends(tmp_path, monkeypatch, command, pid, force, outcome):
+def test_force_overrides_only_the_guess_that_the_container_ends(tmp_path, monkeypatch, pid, force, outcome):
     monkeypatch.setattr(procedure, "supervisor_pid", lambda _layout: pid)
     processes = {1: containers._Process(1, 1, 0, 1, "sh"), 7: containers._Process(2, 7, 1, 1, "sextant")}
     monkeypatch.setattr(containers, "_processes", lambda: processes)
     monkeypatch.setattr(launchers, "_read_proc", lambda *_: "")
     monkeypatch.setattr(checks, "require_same_place", Mock(side_effect=SextantError("next check")))
     with pytest.raises(SextantError, match=outcome):
-        command(Layout(tmp_path).create(), ClusterSettings(), force=force)
+        procedure.prepare_rollback(Layout(tmp_path).create(), ClusterSettings(), force=force)
 
 
 @pytest.mark.parametrize("hangs", [False, True])
@@ -207,8 +174,9 @@ def test_an_api_server_that_is_down_does_not_keep_an_upgrade_from_mending_it(tmp
         settings = ClusterSettings(port=server.getsockname()[1], node=False)
         save_settings(layout, settings)
         ensure_identity(layout, settings)
-        _affected.report_affected(layout, settings)
-    assert "not checked whether the upgrade affects Ingresses" in warnings[0]
+        effects = _affected.report_affected(layout, settings)
+    assert "not checked whether the upgrade affects exemptions from the port policy" in warnings[0]
+    assert not effects.stops_mesh
 
 
 def test_a_way_back_that_has_failed_too_is_not_reported_as_done(tmp_path, monkeypatch):

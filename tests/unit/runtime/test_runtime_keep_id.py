@@ -134,8 +134,8 @@ def test_a_volume_that_is_a_link_is_exchanged_and_restored(tmp_path):
     (volume := tmp_path / "volume").symlink_to("disk")
     trees.exchange(volume, APP, volume)
     assert own.stat().st_uid == 0
-    trees.undo(volume, volume)
-    assert (own.stat().st_uid, volume.stat().st_uid, trees.read_record(volume)) == (1000, 0, None)
+    trees.exchange(volume, ROOT, volume)
+    assert (own.stat().st_uid, volume.stat().st_uid) == (1000, 0)
 
 
 @needs_root

@@ -91,13 +91,6 @@ async def test_readers_one_offs_other_data_and_plain_containers_are_free(create,
         await create("workloads")
 
 
-async def test_a_container_that_the_engine_has_not_described_yet_counts_as_a_rival(create):
-    earlier = await create(OURS)
-    del earlier.config[SERVICE_COPY]
-    with pytest.raises(FailedPreconditionError, match="waits for the Docker engine"):
-        await create("workloads")
-
-
 async def test_the_files_that_the_runtime_gives_each_pod_are_not_its_data(create, tmp_path, monkeypatch):
     (tmp_path / "home").mkdir()
     unrelated = await create(copy("blog", "dev-blog/blog"))

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from sextant._docker.container import Container
 from sextant._docker.containers import creation, health, pods
-from sextant._docker.containers.copies import SupersededError, describe_task, require_no_workload
+from sextant._docker.containers.copies import SupersededError, require_no_workload
 from sextant._docker.containers.launch import UNKNOWN_EXIT_CODE, Launch, ProcessError
 from sextant._docker.containers.parts import Parts
 from sextant._docker.errors import ConflictError, DockerError, NotFoundError, NotModifiedError
@@ -313,8 +313,6 @@ class Supervisor:
     async def _recover_state(self, container: Container) -> None:
         if run := self._store.runs.get(container.id):
             if run.task is not None and run.task.state == RUNNING:
-                describe_task(container, run.task)  # 0.4.0 has not
-                self._daemon.metadata.state.save(run.task)
                 is_in_backup = Freezer(self._daemon.node.data_dir, None).epoch() is None
                 if not is_in_backup:  # the crash may have come between a pause and its record
                     is_paused = self._daemon.context.cgroups.is_frozen(run.task.cgroups_path)

@@ -188,7 +188,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     from sextant.cli.commands.snapshot import finish_interrupted
     from sextant.cluster._allowed_users import allow_users
     from sextant.cluster.supervision import startup
-    from sextant.cluster.supervision._handover import follow_journal
+    from sextant.cluster.supervision._handover import follow_journal, require_no_older_leftovers
 
     if not is_linux():
         click.echo(f"warning: containers need Linux: for a node, run this in {way_to_linux()}", err=True)
@@ -197,6 +197,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     allowed_users = choices.pop("allowed_users", ())
     if supervise and not layout.restore_journal.exists():
         startup.require_settings(layout)
+    require_no_older_leftovers(layout)
     is_typed = "up" in sys.argv[1:] and Path(sys.argv[0]).name in OWN_NAMES
     if is_typed and not supervise:  # a program that calls this is not replaced
         follow_journal(layout)

@@ -20,14 +20,14 @@ from sextant.foundation.files import LockFile
     "--force",
     is_flag=True,
     help="Go on although this version runs already, the snapshot or standby DNS fails, etcd would lose its quorum, "
-    "the container seems to end with the supervisor, or a rollback would lose data or a protection.",
+    "the mesh would not start, or the container seems to end with the supervisor.",
 )
-@click.option("--close-ingresses", is_flag=True, help="Go on although an Ingress will answer 503. --force implies it.")
-def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool = False) -> int:
+def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.
 
     Install the new package first. With several machines, upgrade one at a time, control planes first.
     If the new version does not become ready, the cluster goes back by itself. A stopped cluster is not started.
+    A running cluster upgrades from the previous release only, and goes back only to it.
 
     \b
     Examples:
@@ -37,8 +37,6 @@ def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool =
     from sextant.cluster._allowed_users import allow_users
     from sextant.cluster.upgrade.procedure import prepare_rollback, upgrade_machine
 
-    if rollback and close_ingresses:
-        raise click.UsageError("--close-ingresses has no meaning with --rollback")
     layout = Layout(data_dir.absolute())
     if (settings := load_settings(layout)) is None:
         raise click.ClickException(no_cluster(layout))
@@ -47,6 +45,6 @@ def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool =
     with LockFile(layout.run / "upgrade.lock"):
         if not rollback:
             allow_users(layout)
-            return upgrade_machine(layout, settings, force=force, close_ingresses=close_ingresses)
+            return upgrade_machine(layout, settings, force=force)
         prepare_rollback(layout, settings, force=force)
     return exit_codes.OK

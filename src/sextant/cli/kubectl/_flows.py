@@ -24,7 +24,7 @@ async def print_flows(session: Session, *, name: str, all_namespaces: bool, fail
     namespace = "" if all_namespaces else await implied_namespace(session)
     report = await read_flows(session.client, namespace)
     if report is None:
-        raise click.ClickException("this cluster records no flows: it is not Sextant's, or of an earlier release")
+        raise click.ClickException("this cluster records no flows: it is not Sextant's")
     report = selected(report, name, failing=failing)
     if output in DOCUMENT_FORMATS:
         print_document(output, report)

@@ -19,7 +19,7 @@ async def newer_bundle(client: RestClient, own: bytes) -> bytes | None:
 
     A control plane that has not got the new CA yet thus takes no worker back to the former one.
     """
-    with suppress_status(403, 404):  # a server of an earlier release
+    with suppress_status(403, 404):  # a starting server has not published it yet
         offered = bytes((await client.request("GET", CA_PATH, timeout_seconds=30)).body)
         authority = x509.load_pem_x509_certificate(offered)
         known = [one for one in x509.load_pem_x509_certificates(own) if one.public_key() == authority.public_key()]

@@ -15,12 +15,10 @@ from sextant.apiserver.egress import publish_local_registry
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled.removal import remove_mesh_webhooks
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, prefix_end
 
 _PREFIX: Final = "/sextant/system-hosts/v1/"
-_TAKEOVER_SECONDS = 25.0
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -32,7 +30,7 @@ async def record_systems(
 
     ``members`` are the cluster's control planes, if they are known. The keys of any others do not count.
     """
-    ran_lately: list[str] = []  # all that release 0.2.0 has noted
+    ran_lately: list[str] = []
     with suppress_status(404):
         record = await server.registry.store_of("", "configmaps").get(bundled.NAMESPACE, bundled.CONFIG_MAP)
         ran_lately = (record.get("data") or {}).get(bundled.RUNNING_KEY, "").split()
@@ -44,7 +42,7 @@ async def record_systems(
             return
         if (await server.engine.delete_range(DeleteRangeRequest(prefix + host.encode()))).deleted:
             ran_lately.append(system)
-        if system not in ran_lately or (system == "mesh" and await _is_mesh_alive(server)):
+        if system not in ran_lately:
             return
         entries = (await server.engine.range(RangeRequest(prefix, prefix_end(prefix)))).kvs
         if any(members is None or entry.key.removeprefix(prefix).decode() in members for entry in entries):
@@ -57,19 +55,3 @@ async def record_systems(
     for system in ("mesh", "registry"):
         name = f"hosts of the {system}"
         server.spawn(guard(name, partial(switch, system), server.clock, Backoff(0.5, 30.0), logger), name)
-
-
-async def _is_mesh_alive(server: ApiServer) -> bool:
-    """Whether the mesh's Lease is still renewed, as by a control plane of release 0.2.0, which keeps no key."""
-
-    async def lease() -> JSONObject:
-        with suppress_status(404):
-            found = await server.registry.store_of("coordination.k8s.io", "leases").get("kube-system", "sextant-mesh")
-            return found.get("spec") or {}
-        return {}
-
-    before = await lease()
-    if not before:
-        return False
-    await server.clock.sleep(_TAKEOVER_SECONDS)
-    return await lease() != before

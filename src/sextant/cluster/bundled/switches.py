@@ -10,7 +10,6 @@ from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.crd.unstoring import unstore_definition
-from sextant.apiserver.endpoint_reconciler import has_server_without_fallbacks
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled import removal
 from sextant.cluster.bundled._mesh_objects import EarlyIngressDefaults, annotate_early_ingresses, protecting_definitions
@@ -118,7 +117,7 @@ class _Switches:
                 await self._store_kinds()
                 await self._write_record()
                 self._is_recorded = True
-            if self._stored and not await has_server_without_fallbacks(self._server.engine):
+            if self._stored:
                 for crd in self._stored:
                     await unstore_definition(self._server.engine, crd)
                 self._stored = []

@@ -60,7 +60,7 @@ async def publish(layout: Layout, client: EtcdClient) -> None:
 
 
 async def published(client: EtcdClient) -> dict[str, Digests]:
-    """Return the digests by member. Members that are stopped or run release 0.2.0 have none."""
+    """Return the digests by member. Members that are stopped or starting have none."""
     return {
         entry.key.removeprefix(_PREFIX).decode(): msgspec.json.decode(entry.value, type=Digests)
         for entry in await client.get_prefix(_PREFIX)
@@ -74,7 +74,7 @@ async def differences(layout: Layout, client: EtcdClient, members: Iterable[str]
     lines = []
     for member in sorted(set(members) - {require_member(layout).name}):
         if member not in others:
-            lines.append(f"not compared with {member}, which is stopped, starting or of an earlier release")
+            lines.append(f"not compared with {member}, which is stopped or starting")
             continue
         for name in _COMPARED:
             if name in own and name not in others[member]:

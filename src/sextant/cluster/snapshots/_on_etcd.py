@@ -97,10 +97,7 @@ async def _require_followers(layout: Layout, member: Member) -> None:
         able = await published(client)
     for name, address in member.peers.items():
         if name not in able and await status_of(layout, address):
-            raise SnapshotError(
-                f"{name} is still starting, or runs an earlier release that cannot follow a restore: upgrade it, or "
-                f"run 'sextant member remove {name}' and join it again afterwards"
-            )
+            raise SnapshotError(f"{name} is still starting, and cannot follow a restore yet: repeat once it is ready")
     if restoring := await fencing_peer(layout, member, voter):
         raise SnapshotError(f"{restoring} has begun a restore: start it, or if it is lost, run 'sextant member reset'")
 

@@ -9,22 +9,18 @@ from sextant.foundation._reporting import report_warning
 from sextant.foundation.files import write_atomic
 
 
-def defer(layout: Layout, origin: str) -> None:
-    """Leave the check to the next start. ``origin`` tells which release the cluster comes from."""
-    if not pending_origin(layout):
-        write_atomic(_file(layout), origin.encode())
+def defer(layout: Layout) -> None:
+    """Leave the check to the next start."""
+    write_atomic(_file(layout), b"")
 
 
-def pending_origin(layout: Layout) -> str:
-    try:
-        return _file(layout).read_text(errors="replace")
-    except FileNotFoundError:
-        return ""
+def is_pending(layout: Layout) -> bool:
+    return _file(layout).exists()
 
 
-def report(layout: Layout, origin: str) -> None:
+def report(layout: Layout) -> None:
     """Warn of the affected objects. Another process looks for them, so that a supervisor does not load the mesh."""
-    command = [sys.executable, "-P", "-m", "sextant.cluster.upgrade._affected", str(layout.root), origin]
+    command = [sys.executable, "-P", "-m", "sextant.cluster.upgrade._affected", str(layout.root)]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603 - our own program
     for line in done.stdout.splitlines():
         report_warning(line)
@@ -35,4 +31,4 @@ def report(layout: Layout, origin: str) -> None:
 
 
 def _file(layout: Layout) -> Path:
-    return layout.run / "upgraded-from"
+    return layout.run / "upgrade-unchecked"

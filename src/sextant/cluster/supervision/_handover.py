@@ -19,7 +19,10 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import SupervisorLock, supervisor_pid
 from sextant.cluster.supervision import _code_copies, _trial, _upgrade_journal, _upgrade_worker
 from sextant.cluster.supervision._earlier_firewall import prepare_firewall_for
+from sextant.cluster.supervision._release_window import is_in_window, require_live_upgrade_from
 from sextant.cluster.supervision._upgrade_journal import Build, Phase
+from sextant.cluster.supervision.node_resources import has_running_pods
+from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.running_code import running_fingerprint
 from sextant.foundation._periodic import every
 from sextant.foundation._reporting import report_warning
@@ -36,15 +39,26 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 def running_build(layout: Layout) -> Build:
-    """Return the supervisor's build. Only a supervisor that can replace itself tells its ``python``."""
+    """Return the supervisor's build. If it has not recorded that, only the fingerprint is known."""
     fingerprint = running_fingerprint(layout)
     build = _last_build(layout)
     return build if build.fingerprint == fingerprint else Build(fingerprint)
 
 
 def can_start(layout: Layout, build: Build) -> bool:
-    """Whether a build can run without being installed."""
+    """Whether the cluster may change to a build, and can run that without installing it."""
+    if not is_in_window(build):
+        return False
     return os.access(build.python, os.X_OK) and _code_copies.find_copy(layout, build.fingerprint) is not None
+
+
+def require_no_older_leftovers(layout: Layout) -> None:
+    """Raise if a supervisor of a release before the previous one has ended, and left systems or pods running."""
+    last = _last_build(layout)
+    if not last.release or is_in_window(last) or supervisor_pid(layout) is not None:
+        return
+    if leftovers(layout) or has_running_pods(layout):
+        require_live_upgrade_from(layout, last)
 
 
 def follow_journal(layout: Layout) -> None:
@@ -167,6 +181,9 @@ def _record_installation(layout: Layout) -> None:
     if last.fingerprint != code_fingerprint() and can_start(layout, last):
         plan = _upgrade_journal.Plan(last, _upgrade_journal.own_build(), code_fingerprint())
         _upgrade_journal.record(layout, plan, Phase.TRIAL)
+    elif last.release and not is_in_window(last):  # so that a rollback can say why it refuses
+        plan = _upgrade_journal.Plan(last, _upgrade_journal.own_build(), code_fingerprint())
+        _upgrade_journal.record(layout, plan, Phase.DONE)
     elif journal:
         _upgrade_journal.discard(layout)
 

@@ -43,7 +43,7 @@ _FINAL = (Phase.TRIAL, Phase.DONE, Phase.RETURNED, Phase.FAILED)
 
 
 class Build(msgspec.Struct, frozen=True):
-    """A build of Sextant. Of 0.2.0 only the fingerprint is known, and of 0.1.0 nothing."""
+    """A build of Sextant. What its supervisor has not recorded is empty."""
 
     fingerprint: str = ""
     release: str = ""

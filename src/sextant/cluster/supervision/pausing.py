@@ -99,7 +99,7 @@ def _pinging_watchdog(notifier: Notifier) -> Iterator[None]:
 
 
 def _ask(layout: Layout, request: bytes) -> None:
-    """Write to the FIFO if a supervisor runs. Raises if that is of a release that has none."""
+    """Write to the FIFO if a supervisor runs. Raises if that does not open it."""
     for _ in range(int(OPEN_SECONDS / _POLL_SECONDS)):
         if supervisor_pid(layout) is None:
             return
@@ -113,12 +113,11 @@ def _ask(layout: Layout, request: bytes) -> None:
             with contextlib.suppress(BrokenPipeError), os.fdopen(descriptor, "wb") as fifo:  # it has just ended
                 fifo.write(request)
             return
-    upgrade = to_type("upgrade", layout=layout)
-    raise SextantError(f"the cluster in {layout.root} runs an earlier release, without snapshots: '{upgrade}' first")
+    raise SextantError(f"the supervisor of {layout.root} takes no requests: see {layout.supervisor_log}")
 
 
 def require_pausable(layout: Layout) -> None:
-    """Raise if the cluster runs a release from before snapshots, which can be neither paused nor safely frozen."""
+    """Raise if a supervisor runs that takes no requests, so that its cluster cannot be paused."""
     _ask(layout, b"")
 
 

@@ -1,7 +1,7 @@
 """Tells whether a cluster's supervisor runs the installed code.
 
 A supervisor holds a shared lock on the empty file ``run/code-FINGERPRINT.lock``. A lock cannot go stale and needs no
-disk block, and a release from before upgrades holds none.
+disk block.
 """
 
 import contextlib

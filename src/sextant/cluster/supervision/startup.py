@@ -97,7 +97,7 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     outbound.save(layout)
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
-    origin = _deferred_check.pending_origin(layout)
+    is_unchecked = _deferred_check.is_pending(layout)
     process = _spawn_supervisor(layout, settings)
     try:
         code = wait_for_cluster(layout, settings, since, process.poll)
@@ -113,8 +113,8 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
         raise
     if _trial.has_gone_back(layout):
         report_warning(upgrade_notice(layout))
-    elif origin and code == exit_codes.OK:
-        _deferred_check.report(layout, origin)
+    elif is_unchecked and code == exit_codes.OK:
+        _deferred_check.report(layout)
     if code == exit_codes.OK:
         say_ready(layout, settings)
     return code
@@ -300,8 +300,8 @@ async def _announce(layout: Layout, settings: ClusterSettings, has_started: asyn
         await wait_until(check, on_wait=tell_once)
     with contextlib.suppress(OSError):
         say_ready(layout, settings)
-        if origin := _deferred_check.pending_origin(layout):
-            await asyncio.to_thread(_deferred_check.report, layout, origin)
+        if _deferred_check.is_pending(layout):
+            await asyncio.to_thread(_deferred_check.report, layout)
 
 
 def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:

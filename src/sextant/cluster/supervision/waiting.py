@@ -28,7 +28,7 @@ from sextant.cluster.supervision.readiness import (
 )
 from sextant.cluster.supervision.running_code import runs_other_code
 from sextant.cluster.supervision.supervisor import START_SECONDS
-from sextant.cluster.systems import ETCD, NODE, NODE_LISTENERS, chosen, essential
+from sextant.cluster.systems import ETCD, NODE, chosen, essential
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import report_progress, report_status
 from sextant.foundation.clock import SystemClock
@@ -152,8 +152,6 @@ class _Watch:
             self._layout
         ):
             settled |= unknown  # systems that the running release does not have
-        if NODE_LISTENERS not in supervised:
-            settled.add(NODE_LISTENERS)  # under the supervisor of an earlier release, the node has them itself
         for system in chosen(self._settings):
             if system.name not in settled:
                 raise NotReadyError(f"{system.name} is starting")

@@ -1,6 +1,6 @@
 """Names the ports and destinations that old objects have only because they predate the port and egress policies.
 
-Releases up to 0.5.0 keep such exemptions in two ConfigMaps. In 0.1.0, which has no policies, every object has them.
+Releases up to 0.5.0 keep such exemptions in two ConfigMaps.
 """
 
 import re
@@ -9,15 +9,13 @@ from dataclasses import replace
 from typing import cast
 
 import msgspec
-import orjson
 
 from sextant.api import hostports
 from sextant.api.hostports import Claim, ClaimKind
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import suppress_status
 from sextant.client.egress import read_allow_list
 from sextant.client.lookup import find
-from sextant.client.resources import CONFIGMAPS, NODES, PODS, SERVICES, ResourceType
+from sextant.client.resources import CONFIGMAPS, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
 from sextant.cluster.port_table import port_table
@@ -27,12 +25,6 @@ from sextant.wire import egress
 
 # shop LoadBalancer 127.0.0.1:8089/TCP
 _CLAIM = re.compile(r"^(\S+) (\w+) ([0-9.]+):([0-9]+)/(\w+)$", re.MULTILINE)
-_LOCATION = re.compile(r'"(?:storageUri|module|jwksUri|issuer)":"([^"]+)"')
-_CONNECTING_KINDS = (
-    ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService"),
-    ResourceType("policies.kubewarden.io", "v1", "admissionpolicies", "AdmissionPolicy"),
-    ResourceType("security.istio.io", "v1", "requestauthentications", "RequestAuthentication"),
-)
 
 
 class _Exemption(msgspec.Struct):
@@ -40,9 +32,9 @@ class _Exemption(msgspec.Struct):
     allow: list[str]
 
 
-async def lost_ports(client: RestClient, layout: Layout, *, is_from_0_1: bool) -> list[str]:
+async def lost_ports(client: RestClient, layout: Layout) -> list[str]:
     """Return a sentence for each exempt claim that the port policy refuses."""
-    claims = await (_present_claims if is_from_0_1 else _recorded_claims)(client)
+    claims = await _recorded_claims(client)
     if not claims:
         return []
     table = port_table(load_settings(layout) or ClusterSettings(), layout)
@@ -76,9 +68,9 @@ async def _present_claims(client: RestClient) -> list[Claim]:
     return claims + [claim for pod in pods for claim in hostports.pod_claims(meta.namespace(pod), pod["spec"])]
 
 
-async def lost_destinations(client: RestClient, *, is_from_0_1: bool) -> list[str]:
+async def lost_destinations(client: RestClient) -> list[str]:
     """Return a sentence for each object with exempt files or addresses that the egress policy denies."""
-    exemptions = await (_present_destinations if is_from_0_1 else _recorded_destinations)(client)
+    exemptions = await _recorded_destinations(client)
     allowed = await read_allow_list(client) if exemptions else egress.AllowList()
     remedy = f"add that to 'allow' in the ConfigMap {egress.ALLOW_LIST_NAMESPACE}/{egress.ALLOW_LIST_NAME}"
     return [
@@ -96,16 +88,6 @@ async def _recorded_destinations(client: RestClient) -> list[_Exemption]:
         except msgspec.DecodeError:  # it has allowed nothing
             exemptions.append(_Exemption(uid, []))
     return exemptions
-
-
-async def _present_destinations(client: RestClient) -> list[_Exemption]:
-    found = []
-    for kind in _CONNECTING_KINDS:
-        with suppress_status("NotFound"):  # its system has never run
-            for obj in (await client.list(kind, ""))["items"]:
-                entries = set(map(egress.entry_for, _LOCATION.findall(orjson.dumps(obj["spec"]).decode())))
-                found.append(_Exemption(f"{kind.plural} {meta.key_of(obj)}", sorted(entries - {""})))
-    return found
 
 
 def _denials(entry: str, allowed: egress.AllowList) -> Iterator[bool]:

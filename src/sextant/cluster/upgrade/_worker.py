@@ -37,9 +37,9 @@ class Machine:
         self._layout = layout
 
     def switch(self, journal: Journal) -> None:
-        """Stop the systems, and have the supervisor become the wanted build. One that cannot do that is stopped."""
+        """Stop the systems, and have the supervisor become the wanted build. One that hangs is stopped."""
         make_room(self._layout)
-        if not journal.plan.old.python or supervisor_pid(self._layout) is None:
+        if supervisor_pid(self._layout) is None:
             self._stop(journal)
             return
         try:

@@ -22,14 +22,13 @@ from sextant.cluster.snapshots.saving import Contents, save_snapshot
 from sextant.cluster.supervision import _upgrade_journal, _upgrade_worker, backups
 from sextant.cluster.supervision._code_copies import ensure_copy, sync_copies
 from sextant.cluster.supervision._earlier_firewall import prepare_firewall_for
-from sextant.cluster.supervision._handover import can_start, running_build
+from sextant.cluster.supervision._handover import can_start, require_no_older_leftovers, running_build
+from sextant.cluster.supervision._release_window import PREVIOUS_RELEASE, require_live_upgrade_from, require_way_back_to
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan, own_build
 from sextant.cluster.supervision.process_status import missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
-from sextant.cluster.upgrade import _engine_leftovers, _kept_users, checks
+from sextant.cluster.upgrade import checks
 from sextant.cluster.upgrade._affected import defer_affected, report_affected
-from sextant.cluster.upgrade._later_formats import require_none_in_later_formats
-from sextant.cluster.upgrade._lost_protections import lost_protections
 from sextant.cluster.upgrade._restart import stop_systems
 from sextant.cluster.upgrade.containers import ends_container
 from sextant.cluster.upgrade.launchers import Detached, Launcher, SystemdUnit, adopt_environment, launcher_of
@@ -42,7 +41,7 @@ from sextant.foundation.errors import SextantError
 _MOST_WORKERS = 5
 
 
-def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool, close_ingresses: bool = False) -> int:
+def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -> int:
     """Restart this machine's systems on the installed code, and return the exit code.
 
     Raises:
@@ -55,25 +54,23 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool, c
     if pid is None:
         _upgrade_stopped(layout, settings)
         return exit_codes.OK
-    launcher = _launcher(layout, pid, force=force)
     if not force and not runs_other_code(layout):
         asyncio.run(checks.require_upgraded(layout, missing_systems(layout.parts_file)))
         if (journal := _upgrade_journal.read(layout)) and journal.phase is Phase.FAILED:  # the cause has been mended
             _upgrade_journal.advance(layout, Phase.FAILED, Phase.DONE)
         report_progress("the cluster runs this version already; --force restarts its systems all the same")
         return exit_codes.OK
+    require_live_upgrade_from(layout, running_build(layout))
     checks.require_same_place(pid)
     _require_none_under_way(layout)
-    _adopt_variables(layout, pid)
+    launcher = _launcher(layout, pid)
+    _adopt_variables(pid)
     checks.require_startable(layout, settings)
     if isinstance(launcher, SystemdUnit):
         launcher.require_this_installation()
-    outages = report_affected(layout, settings)
-    if outages.stops_mesh:
+    if report_affected(layout, settings).stops_mesh:
         with _safeguard(force=force):
             raise SextantError("the mesh would not start: remove the refused fields from its MeshConfig")
-    if outages.closes_ingress and not (force or close_ingresses):
-        _require_closed_already(layout)
     plan = _plan(layout, launcher, own_build())
     with _safeguard(force=force):
         checks.require_other_members(layout, settings)
@@ -87,6 +84,8 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     pid = supervisor_pid(layout)
     journal = _upgrade_journal.read(layout)
     if pid is not None:
+        if runs_other_code(layout):
+            require_live_upgrade_from(layout, running_build(layout))
         _require_none_under_way(layout)
         if journal and journal.wanted.fingerprint != running_build(layout).fingerprint:
             journal = None  # an earlier release has started the cluster since
@@ -95,12 +94,11 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         report_progress(f"the cluster has gone back to {journal.wanted} already")
         return
     earlier = journal.predecessor if journal else None
+    if earlier is not None:
+        require_way_back_to(earlier)
     if journal is None or earlier is None or not can_start(layout, earlier):
         _stop_for_earlier_package(layout, settings, earlier, force=force)
         return
-    _require_no_containers(layout, earlier, force=force)
-    with _safeguard(force=force):
-        _kept_users.restore_owners(layout, earlier, force=force)
     if pid is None:
         sync_copies(layout)
         with _upgrade_worker.without_worker(layout):
@@ -109,32 +107,11 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)
-    _adopt_variables(layout, pid)
-    plan = _plan(layout, _launcher(layout, pid, force=force), earlier)
-    _stop_containers(layout, earlier)
+    _adopt_variables(pid)
+    plan = _plan(layout, _launcher(layout, pid), earlier)
     if _carry_out(layout, settings, plan, force=force).phase is not Phase.DONE:
         raise SextantError(f"the rollback has failed: {_upgrade_journal.reason(layout)}")
     report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
-
-
-def _require_no_containers(layout: Layout, earlier: Build | None, *, force: bool) -> None:
-    if not _engine_leftovers.has_engine(earlier):
-        with _safeguard(force=force):
-            _engine_leftovers.require_no_containers(layout)
-
-
-def _stop_containers(layout: Layout, earlier: Build | None) -> None:
-    """Stop the containers that ``--force`` has let pass, if the earlier build could not."""
-    if not _engine_leftovers.has_engine(earlier):
-        with _safeguard(force=True):
-            _engine_leftovers.stop_containers(layout)
-
-
-def _require_closed_already(layout: Layout) -> None:
-    """Raise if the running build still serves the Ingresses that the upgrade would close."""
-    if not running_build(layout).release:  # known from 0.3.0 on, which closes the same Ingresses
-        agree = to_type("upgrade", "--close-ingresses", layout=layout)
-        raise SextantError(f"nothing was stopped: see the warnings on Ingresses, or accept an outage with '{agree}'")
 
 
 def _upgrade_stopped(layout: Layout, settings: ClusterSettings) -> None:
@@ -158,51 +135,34 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
         checks.require_same_place(pid)
         with _safeguard(force=force):
             checks.require_other_members(layout, settings)
-    with _safeguard(force=force):
-        require_none_in_later_formats(layout)
-    _require_no_containers(layout, earlier, force=force)
-    if lost := lost_protections(layout, settings):
-        is_after_first_release = bool(earlier and earlier.fingerprint)
-        with _safeguard(force=force or is_after_first_release):
-            raise SextantError("\n  - ".join(("going back to 0.1.0 would open", *lost)))
-    with _safeguard(force=force):
-        _kept_users.restore_owners(layout, earlier, force=force)
     with _upgrade_worker.without_worker(layout), contextlib.ExitStack() as stack:
         with _safeguard(force=True):  # it needs the API, whose failure may be the reason to go back
             if pid is not None:
                 stack.enter_context(standby_dns(layout, settings))
-        if pid is not None:
-            _stop_containers(layout, earlier)
         stop_systems(layout)
         prepare_firewall_for(layout, earlier)
         if _upgrade_journal.is_under_way(layout):
             _upgrade_journal.discard(layout)
     for line in put_back_previous(layout):
         report_progress(line)
-    if "alertmanager" in settings.added:
-        report_warning("a version without '--with alertmanager' drops that flag, and alerts then reach nobody")
     report_progress("the systems are stopped; pods keep running")
-    report_progress(f"now install the earlier package, and run '{launcher.start_command}'")
+    report_progress(f"now install the earlier package, {PREVIOUS_RELEASE} or later, and run '{launcher.start_command}'")
 
 
-def _launcher(layout: Layout, pid: int, *, force: bool) -> Launcher:
-    """Return what starts a new supervisor. Raises if the present one must end for that, and its pods would too."""
-    if running_build(layout).python:  # it replaces itself
-        with contextlib.suppress(SextantError):
-            return launcher_of(layout, pid)
+def _launcher(layout: Layout, pid: int) -> Launcher:
+    """Return what starts a new supervisor, in case the present one ends instead of replacing itself."""
+    try:
+        return launcher_of(layout, pid)
+    except SextantError:  # its end would stop the pods, but an upgrade does not end it
         return Detached(layout)
-    launcher = launcher_of(layout, pid)
-    _require_lasting_container(pid, force=force)
-    return launcher
 
 
-def _adopt_variables(layout: Layout, pid: int) -> None:
+def _adopt_variables(pid: int) -> None:
     """Take over the supervisor's variables, except those that may have been saved anew since it started."""
     own = dict(os.environ)
     adopt_environment(pid)
-    if running_build(layout).python:
-        outbound.drop_saved(os.environ)
-        os.environ.update(own | dict(os.environ))
+    outbound.drop_saved(os.environ)
+    os.environ.update(own | dict(os.environ))
 
 
 def _plan(layout: Layout, launcher: Launcher, new: Build) -> Plan:
@@ -232,7 +192,7 @@ def _carry_out(layout: Layout, settings: ClusterSettings, plan: Plan, *, force: 
             checks.require_other_members(layout, settings)
         outbound.save(layout)
         _upgrade_worker.log_file(layout).write_bytes(b"")
-        for number in (signal.SIGHUP, signal.SIGTERM):  # an earlier release's supervisor would start no worker
+        for number in (signal.SIGHUP, signal.SIGTERM):  # a hung supervisor would start no worker
             stack.enter_context(_ignoring(number))
         _upgrade_journal.begin(layout, plan)
         return _watch(layout)
@@ -253,7 +213,7 @@ def _require_none_under_way(layout: Layout) -> None:
 def _resume(layout: Layout, settings: ClusterSettings) -> int:
     if (pid := supervisor_pid(layout)) is not None:
         checks.require_same_place(pid)
-        _adopt_variables(layout, pid)
+        _adopt_variables(pid)
     report_progress("resuming the upgrade that has begun")
     return _report(layout, settings, _watch(layout))
 
@@ -331,6 +291,7 @@ def _require_shut_down(layout: Layout, launcher: Launcher) -> None:
     try:
         backups.require_stopped(layout)
     except SextantError as error:
+        require_no_older_leftovers(layout)
         raise SextantError(
             "the supervisor has ended, but systems or pods still run: "
             f"'{launcher.start_command}', or the cluster's systemd unit, starts it on this version"
@@ -355,7 +316,7 @@ def _way_back(layout: Layout, settings: ClusterSettings, plan: Plan) -> str:
     ]
     has_objects = settings.ha or not (settings.store or settings.joined)
     if plan.snapshot and has_objects:
-        when = "before" if settings.ha else "after"  # an earlier release cannot follow a restore
+        when = "before" if settings.ha else "after"  # a control plane restores only while it runs
         restore = to_type("snapshot", "restore", plan.snapshot, layout=layout)
         lines.append(f"To also undo all changes to objects since the upgrade began, run {when} step 1: {restore}")
     return "\n".join(lines)

@@ -25,7 +25,6 @@ from sextant.mesh.debug.matching import (
     virtual_host,
 )
 from sextant.mesh.generate._ingress_access import ACCESS, CLIENT_ADDRESS, UNCHECKED
-from sextant.mesh.generate.dns import SEARCH_DOMAIN
 from sextant.mesh.generate.envoy import BLACK_HOLE, origin_of
 from sextant.mesh.generate.gateways import target_ports
 from sextant.mesh.generate.ingress_filters import BASIC_AUTH, SOURCE_RANGES
@@ -210,7 +209,7 @@ class _Journey:
     def _resolved(self, host: str) -> str:
         """Return the address that the source's DNS proxy gives for a name, or else the name."""
         table = {
-            domain["name"].removesuffix(f".{SEARCH_DOMAIN}"): domain["endpoint"]["address_list"]["address"][0]
+            domain["name"]: domain["endpoint"]["address_list"]["address"][0]
             for _, name, domains in walk(self._first(self._source, LISTENER, "dns"))
             if name == "virtual_domains"
             for domain in domains

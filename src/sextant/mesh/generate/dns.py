@@ -20,8 +20,6 @@ from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 
 DNS_PORT: Final = 15053
-SEARCH_DOMAIN: Final = "sextant.alt"
-"""Pods that were injected by 0.2.0 ask for the hosts in this domain."""
 MAX_HOST_LENGTH: Final = 127
 _TTL: Final = "30s"
 
@@ -47,13 +45,12 @@ def dns_listeners(world: World, scope: Workload) -> Sequence[Resource]:
                 table.setdefault(service.hostname, []).extend(hosts)
     domains = [
         {
-            "name": name,
+            "name": host,
             # musl takes a name for missing if the filter says so of its IPv6 address
             "endpoint": {"address_list": {"address": sorted({*hosts, *(f"::ffff:{one}" for one in hosts)})}},
             "answer_ttl": _TTL,
         }
         for host, hosts in sorted(table.items())
-        for name in (host, f"{host}.{SEARCH_DOMAIN}")
     ]
     server = {"inline_dns_table": {"virtual_domains": domains}}
     config = typed_struct(

@@ -19,7 +19,6 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
-from sextant.mesh.inject._loaded_image import with_loaded_image
 from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
 from sextant.mesh.inject.gateways import MANAGED, managed_gateway
 from sextant.mesh.inject.opt_in import is_wanted
@@ -182,7 +181,7 @@ class Reconciler:
                 await self._client.update(CONFIGMAPS, stored | {"data": merged})
 
     async def _deploy(self, gateway: Config, *, repairs: bool) -> None:
-        wanted = managed_gateway(self._world, gateway, with_loaded_image(self._world, self._installation))
+        wanted = managed_gateway(self._world, gateway, self._installation)
         now = self._client.clock.monotonic()
         applied, when = self._deployed.get(gateway.key, (None, 0.0))
         if applied == wanted and (not repairs or now - when < RESYNC_SECONDS):

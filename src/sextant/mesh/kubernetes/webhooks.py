@@ -8,7 +8,6 @@ import orjson
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.inject._loaded_image import with_loaded_image
 from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject, injection_inputs
 from sextant.mesh.model.config import config_of
 from sextant.mesh.model.ingress import is_served
@@ -37,7 +36,7 @@ async def review(world: World, installation: InjectionConfig, request: Request) 
         return not_found()
     body = await request.body(MAX_REVIEW_BYTES)
     inputs = injection_inputs(world) if hook == "inject" else world.copy("Ingress", "IngressClass")
-    return await asyncio.to_thread(_answer, inputs, with_loaded_image(world, installation), hook, body)
+    return await asyncio.to_thread(_answer, inputs, installation, hook, body)
 
 
 def _answer(world: World, installation: InjectionConfig, hook: str, body: bytes) -> Response:

@@ -143,11 +143,7 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
             return {"isTerminating": status.get("phase") == "Terminating"}
         case "Node":
             addresses = [entry.get("address", "") for entry in status.get("addresses") or ()]
-            images = (name for image in status.get("images") or () for name in image.get("names") or ())
-            return {
-                "networks": [*(spec.get("podCIDRs") or ()), *addresses],
-                "proxyImages": sorted(name for name in images if name.startswith("sextant.local/proxy:")),
-            }
+            return {"networks": [*(spec.get("podCIDRs") or ()), *addresses]}
     return dict(spec)
 
 

@@ -25,7 +25,6 @@ from sextant.mesh.debug.explain import Explanation, RequestToExplain, Step, expl
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
 from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.inject._loaded_image import with_loaded_image
 from sextant.mesh.inject.pods import InjectionConfig, inject_manifest, injection_inputs
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
@@ -76,7 +75,7 @@ class Monitoring:
         self._working = asyncio.Lock()
         self._detached: dict[str, Callable[[], _View]] = {
             "plan": lambda: partial(_plan, world.copy(), self._workloads(), control.patches),
-            "inject": lambda: partial(_inject, injection_inputs(world), with_loaded_image(world, installation)),
+            "inject": lambda: partial(_inject, injection_inputs(world), installation),
         }
         self._debug: dict[str, _View] = {
             "": lambda _: [f"/debug/{name}" for name in (*self._debug, *self._detached) if name],

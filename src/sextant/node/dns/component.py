@@ -104,7 +104,7 @@ class ClusterDNS:
         host.spawn(self._custom.events.run(), name="DNS events")
         try:
             await self._informers.wait_synced(LIST_SECONDS)
-        except CacheSyncTimeoutError as error:  # an API server of an earlier release does not let nodes read it
+        except CacheSyncTimeoutError as error:
             logger.warning("cluster DNS starts without what this node cannot read yet: %s", error)
         self._custom.apply()
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
 from ipaddress import IPv4Network
 
 from sextant.foundation._remedies import with_remedy
@@ -23,16 +22,13 @@ logger = logging.getLogger("sextant.node.network")
 class ServiceMonitor:
     """The self-test's verdict: ``problem`` is why it failed, and ``untested`` why it did not run; else both are "".
 
-    ``problem`` is None before the first test. ``pod_addresses`` returns the addresses of this node's pods.
+    ``problem`` is None before the first test.
     """
 
-    def __init__(
-        self, bridge: str, pod_cidr: str, service_cidr: str, pod_addresses: Callable[[], Collection[str]]
-    ) -> None:
+    def __init__(self, bridge: str, pod_cidr: str, service_cidr: str) -> None:
         self._bridge = bridge
         self._pod_cidr = pod_cidr
         self._service_cidr = service_cidr
-        self._pod_addresses = pod_addresses
         self._has_bridge = False
         self.test = SelfTest(bridge, pod_cidr, service_cidr)
         self.problem: str | None = None
@@ -85,6 +81,4 @@ class ServiceMonitor:
             self._has_bridge = IPv4Network(self._pod_cidr) in await asyncio.to_thread(networks_of, self._bridge)
         if not self._has_bridge:
             return "a CNI plug-in or another runtime connects the pods"
-        if taken := {*map(str, self.test.addresses)}.intersection(self._pod_addresses()):
-            return f"a pod that an earlier release started has a probe's address, {min(taken)}"
         return ""

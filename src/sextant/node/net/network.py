@@ -138,7 +138,6 @@ class NodeNetwork:
         own_node: SharedInformer | None = None,
         port_guard: PortGuard | None = None,
         *,
-        pod_addresses: Callable[[], Collection[str]] = tuple,
         on_tested: Callable[[], None] = lambda: None,
         publisher: AddressPublisher | None = None,
         health_checks: HealthCheckServers | None = None,
@@ -172,11 +171,7 @@ class NodeNetwork:
         self._is_dns_here = False
         self._writing = asyncio.Lock()
         self._on_tested = on_tested
-        self._monitor = (
-            ServiceMonitor(config.bridge, config.pod_cidr, config.service_cidr, pod_addresses)
-            if config.pod_cidr
-            else None
-        )
+        self._monitor = ServiceMonitor(config.bridge, config.pod_cidr, config.service_cidr) if config.pod_cidr else None
         for informer in (services, slices):
             informer.add_handler(EventHandler(self._added, self._updated, self._deleted))
         if port_guard is not None:

@@ -68,15 +68,6 @@ def kept_user(holder: Path) -> KeptUser:
     return record.user if record else ROOT
 
 
-def may_be_exchanged(holder: Path) -> bool:
-    """Return whether a tree has exchanged owners, or a record that cannot be read."""
-    try:
-        record = read_record(holder)
-    except UnreadableRecordError:
-        return True
-    return record is not None and (record.user != ROOT or bool(record.pending))
-
-
 def exchange(tree: Path, user: KeptUser, holder: Path) -> None:
     """Make ``tree``, whose record is on ``holder``, look to ``user``'s namespace as it has looked to its writers."""
     with _exchanging:
@@ -87,13 +78,6 @@ def exchange(tree: Path, user: KeptUser, holder: Path) -> None:
             _move(tree, *pending.pop(0))
             if not pending:
                 write_record(holder, Record(user))
-
-
-def undo(tree: Path, holder: Path) -> None:
-    """Store the ids in ``tree`` as containers see them, and remove its record."""
-    if read_record(holder):
-        exchange(tree, ROOT, holder)
-        os.removexattr(holder, _RECORD)
 
 
 def exchange_copy(tree: Path, before: KeptUser, after: KeptUser) -> None:

@@ -96,7 +96,7 @@ async def claim_places(state: State, container: Container, spec: Mapping[str, An
     """Record the writable places of a new container's OCI ``spec`` in its config, if it is a copy of a service.
 
     Raises:
-        FailedPreconditionError: a rival holds one of them, or a container that may be one.
+        FailedPreconditionError: a rival holds one of them.
 
     """
     new = _copy_of(container, state.sandbox(container.sandbox_id))
@@ -118,20 +118,14 @@ def _is_live(container: Container, sandbox: Sandbox) -> bool:
 
 
 def _require_no_rivalry(new: ServiceCopy, places: Mapping[str, Place], other: Container, sandbox: Sandbox) -> None:
-    is_undescribed = _is_of_engine(sandbox) and SERVICE_COPY not in other.config
     copy = _copy_of(other, sandbox)
-    if not is_undescribed and (copy is None or not are_rivals(new, copy, has_moved=True)):
+    if copy is None or not are_rivals(new, copy, has_moved=True):
         return
     recorded = [Place(*entry) for entry in other.config.get(HELD_PLACES, ())]
     held = mounted_places(other) or recorded
     for destination, place in places.items():
         if not _overlaps_any(place, held):
             continue
-        if copy is None:  # an earlier release has started it, and the engine describes it as soon as it is loaded
-            raise FailedPreconditionError(
-                f"service {new.service} waits for the Docker engine to say whether the pod "
-                f"{sandbox.metadata.get('name')}, which writes to its {destination}, is another copy of it"
-            )
         has_moved = bool(recorded) and not _overlaps_any(place, recorded)
         if are_rivals(new, copy, has_moved=has_moved):
             raise RivalCopyError(

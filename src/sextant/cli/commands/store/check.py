@@ -17,7 +17,7 @@ from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, S
 KEY_BYTES = 256
 VALUE_BYTES = 1024
 DELETE_KEYS = 4000
-"""How many keys one request deletes. Earlier releases of the store take at most 4,096."""
+"""How many keys one request deletes."""
 SLOWEST_SECONDS = 0.5
 DEVIATION_SECONDS = 0.1
 ENOUGH = 0.9
