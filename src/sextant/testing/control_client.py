@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.foundation._children.reaper import parents
+from sextant.foundation._records import from_record
 from sextant.foundation.errors import SextantError
 from sextant.testing.environment import CONTROL_VARIABLE
 
@@ -55,7 +56,7 @@ def find_endpoint(directory: Path, server: str = "") -> Endpoint:
     found = []
     for file in sorted(directory.glob("*.json")):
         with suppress(FileNotFoundError):  # it has just stopped
-            found.append(Endpoint(**json.loads(file.read_bytes())))
+            found.append(from_record(Endpoint, json.loads(file.read_bytes())))
     if server:
         found = [endpoint for endpoint in found if endpoint.server == server.rstrip("/")]
     if len(found) > 1:

@@ -18,6 +18,7 @@ from typing import Any
 import orjson
 
 from sextant.cri.api import IMAGES
+from sextant.foundation._records import from_record
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.config import ImageSharing
 from sextant.runtime.errors import CRIError, FailedPreconditionError, UnavailableError
@@ -82,7 +83,7 @@ class BorrowedImageStore(_SharedImageStore):
     """A view of another runtime's image store, which shows each of that runtime's changes at once."""
 
     def _load(self) -> dict[str, Image]:
-        return {record["id"]: Image(**record) for record in read_records(self._records.directory)}
+        return {record["id"]: from_record(Image, record) for record in read_records(self._records.directory)}
 
     def all(self) -> list[Image]:
         self._images = self._load()

@@ -20,6 +20,7 @@ import orjson
 
 from sextant.foundation import _presence
 from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._records import from_record
 from sextant.foundation.trees import remove_tree, tree_usage
 from sextant.runtime._keep_id import trees
 from sextant.runtime._keep_id.ids import ROOT, KeptUser
@@ -59,7 +60,7 @@ def _read(directory: Path) -> Snapshot | None:
     if directory.name.startswith("new-") or not _presence.exists(directory / "meta.json"):
         return None
     try:
-        return Snapshot(**orjson.loads((directory / "meta.json").read_bytes()))
+        return from_record(Snapshot, orjson.loads((directory / "meta.json").read_bytes()))
     except (orjson.JSONDecodeError, TypeError) as problem:
         logger.warning("snapshot %s is damaged, so neither it nor those above it are used: %s", directory, problem)
         return None

@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from sextant.foundation import _presence
+from sextant.foundation._records import from_record
 from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
@@ -97,7 +98,7 @@ class ImageStore:
         """Returns more digests and snapshot keys that ``collect`` must keep."""
 
     def _load(self) -> dict[str, Image]:
-        return {key: Image(**document) for key, document in self._records.load()}
+        return {key: from_record(Image, document) for key, document in self._records.load()}
 
     def all(self) -> list[Image]:
         return list(self._images.values())

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from sextant.cri.annotations import KEPT_LAYER
 from sextant.foundation import _presence
+from sextant.foundation._records import from_record
 from sextant.runtime.errors import AlreadyExistsError, NotFoundError
 from sextant.runtime.image.snapshots import KEPT_PREFIX
 from sextant.runtime.pods.events import EventHub
@@ -102,8 +103,8 @@ class State:
             directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._sandbox_records = RecordStore(root / "state" / "sandboxes", is_durable=False)
         self._container_records = RecordStore(root / "state" / "containers", is_durable=False)
-        self.sandboxes = {key: Sandbox(**document) for key, document in self._sandbox_records.load()}
-        self.containers = {key: Container(**document) for key, document in self._container_records.load()}
+        self.sandboxes = {key: from_record(Sandbox, document) for key, document in self._sandbox_records.load()}
+        self.containers = {key: from_record(Container, document) for key, document in self._container_records.load()}
         self.has_lost_records = bool(_presence.glob(root / "state", "*/*.damaged"))
         """Whether some could not be read, as after a power loss."""
         self.events = EventHub()
