@@ -9,6 +9,7 @@ from sextant.apiserver._docker_inventory import DockerInventoryHandler
 from sextant.apiserver._features import Feature
 from sextant.apiserver._flows.handler import FlowsHandler
 from sextant.apiserver._ip_addresses import IPAddressPublisher
+from sextant.apiserver._migrations.steps import migrate_objects
 from sextant.apiserver._token_revocation import revoke_former_tokens
 from sextant.apiserver.admission.builtin import optional_plugins
 from sextant.apiserver.admission.config import AdmissionConfig
@@ -138,6 +139,8 @@ class FeaturesConfig:
     """Used instead of the server's own, which reaches any host."""
     max_in_flight: tuple[int, int] = field(default=(0, 0), kw_only=True)
     """Without ``seats``, the limits on concurrent read-only and mutating requests. 0 is no limit."""
+    is_supervised: bool = field(default=False, kw_only=True)
+    """Whether the server is part of a cluster of ``sextant up``, with its bundled parts."""
 
 
 class ControlPlaneFeatures:
@@ -167,6 +170,7 @@ class ControlPlaneFeatures:
         features = self.config.features
         server.dialer = self.config.dialer or server.dialer
         if Feature.BOOTSTRAP in features:
+            await migrate_objects(server, is_supervised=self.config.is_supervised)
             bootstrap = Bootstrap(server.registry, self._bootstrap_config(server), server.clock)
             server.routes.readiness |= dict.fromkeys(
                 _BOOTSTRAP_CHECKS, lambda: None if bootstrap.is_done else "not finished"

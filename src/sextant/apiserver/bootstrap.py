@@ -138,9 +138,6 @@ class Bootstrap:
         had_node = await self._has("", "services", service) or await self._has(*_RUNTIME_CLASSES, runtime_classes[0])
         if self._config.has_storage_class and not had_node:  # whoever deletes the class does not see it again
             await self._ensure("storage.k8s.io", "storageclasses", policy.storage_classes())
-        for default in policy.storage_classes():
-            if await self._has("storage.k8s.io", "storageclasses", default):
-                await self._ensure("storage.k8s.io", "storageclasses", [default], _repair_expansion)
         await self._ensure(*_RUNTIME_CLASSES, runtime_classes)
         if self._config.has_cluster_dns and not await self._is_dns_replaced(service):
             await self._ensure("", "services", [service])
@@ -314,14 +311,6 @@ def _repair_rules(live: JSONObject, wanted: JSONObject) -> bool:
     if _opts_out(live) or wanted.get("aggregationRule"):
         return False
     return _append_missing(live, wanted, "rules")
-
-
-def _repair_expansion(live: JSONObject, wanted: JSONObject) -> bool:
-    """Let claims grow in the default class of an earlier release. An explicit ``false`` is the user's, and stays."""
-    if live["provisioner"] != wanted["provisioner"] or "allowVolumeExpansion" in live:
-        return False
-    live["allowVolumeExpansion"] = True
-    return True
 
 
 def _repair_second_family(live: JSONObject, wanted: JSONObject) -> bool:

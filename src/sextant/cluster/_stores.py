@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.cluster._keys import essentials
+from sextant.cluster._migrations import migrate_data_directory
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
-from sextant.cluster.site_folder._held import hold_earlier_folders
 from sextant.foundation._inventory import (
     FILE_NAME,
     Entry,
@@ -177,10 +177,10 @@ def open_data_directory(layout: Layout, systems: Iterable[str]) -> None:
 
 
 def adopt_stores(layout: Layout) -> None:
-    """Record the stores that exist. Those that an earlier release made and that are missing stay expected."""
+    """Migrate the directory, and record its stores. Those that an earlier release made stay expected if missing."""
+    migrate_data_directory(layout)
     inventory = store_inventory(layout)
     if not inventory.file.exists():
-        hold_earlier_folders(layout)
         for missing in missing_stores(layout):
             inventory.expect(missing.path.name, STORES[missing.path.name].holds)
     record_stores(layout)

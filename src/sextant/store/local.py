@@ -1,15 +1,11 @@
 """Creates the embedded store engine for a local data directory."""
 
-from importlib import import_module
 from pathlib import Path
 
-from sextant.foundation import _presence
 from sextant.foundation.clock import Clock
-from sextant.store._etcd_guard import keep_etcd_out
-from sextant.store.disk.segment import OLDER_STORE
+from sextant.store._migrations import migrate_directory
 from sextant.store.disk.wal import FileOptions, SegmentLog
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
-from sextant.store.snapshot import ETCD_MEMBER
 
 
 class FileLog(SegmentLog):
@@ -23,12 +19,7 @@ class FileLog(SegmentLog):
         self._etcd_wal = etcd_wal
 
     def _open_files(self) -> None:
-        # the converters are loaded only by the one start that needs them
-        if _presence.exists(self._directory / ETCD_MEMBER):
-            import_module("sextant.store.etcd_directory").adopt(self._directory, self._etcd_wal)
-        keep_etcd_out(self._directory)
-        if _presence.exists(self._directory / OLDER_STORE):
-            import_module("sextant.store.disk.sqlite_upgrade").upgrade_sqlite(self._directory / OLDER_STORE)
+        migrate_directory(self._directory, self._etcd_wal)
         super()._open_files()
 
 

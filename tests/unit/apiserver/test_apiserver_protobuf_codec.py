@@ -6,6 +6,7 @@ import random
 import orjson
 import pytest
 
+from sextant.apiserver._migrations.crd_schemas import well_typed
 from sextant.api import schemas
 from sextant.api.kinds import catalog
 from sextant.apimachinery.protobuf import ProtobufError, decode_message, encode_message, message_of, watch_frame
@@ -128,13 +129,14 @@ def test_a_time_with_an_offset_keeps_its_fraction():
     assert decode_message(message, data) == {"renewTime": "2026-01-01T00:00:00.250000Z"}
 
 
-def test_no_value_in_a_crds_schema_fails_its_encoding():
+def test_no_value_in_a_migrated_crds_schema_fails_its_encoding():
     message = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
     scalars = [None, True, "x", 1, 0.5, 1e30, [], {}]
     structs = [dict.fromkeys(("url", "rule", "optionalOldSelf", "required"), value) for value in (*scalars, scalars)]
     for name in set(json_names(message)) - {"title"}:
         for value in (*scalars, scalars, *structs, structs):
-            data = encode_message(message, {"items": {name: value, "title": "kept"}})
+            schema = well_typed("JSONSchemaProps", {"items": {name: value, "title": "kept"}})
+            data = encode_message(message, schema)
             assert decode_message(message, data)["items"]["title"] == "kept"
 
 

@@ -73,20 +73,6 @@ async def test_a_definition_comes_and_goes_in_protobuf(api):
     assert [meta.name(item) for item in listed["items"]] == ["shirts.example.com"]
 
 
-async def test_a_mistyped_value_that_an_earlier_release_stored_is_left_out_of_protobuf(api, monkeypatch):
-    def versions(**keywords):
-        tags = {"type": "array", "items": {"type": "string", **keywords}}
-        schema = {"openAPIV3Schema": {"type": "object", "properties": {"tags": tags}}}
-        return [CRD["spec"]["versions"][0] | {"schema": schema}]
-
-    monkeypatch.setattr("sextant.apiserver.crd.admission._check_types", lambda _: None)
-    stored = versions(required=True, nullable="true")
-    assert (await api.post(CRDS, CRD | {"spec": CRD["spec"] | {"versions": stored}})).status == 201
-    listed = decode_envelope((await api.get(CRDS, accept=MEDIA_TYPE)).body)
-    assert listed["items"][0]["spec"]["versions"] == versions()
-    assert (await api.get(CRDS)).json["items"][0]["spec"]["versions"] == stored
-
-
 async def test_an_api_service_in_protobuf(api):
     service = {
         "apiVersion": "apiregistration.k8s.io/v1",

@@ -4,11 +4,11 @@ import orjson
 import pytest
 
 from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
+from sextant.apiserver._migrations.spellings import mended
+from sextant.apiserver._migrations.steps import migrate_objects
 from sextant.apiserver.persistence.encoded import encode
-from sextant.apiserver.persistence.keyrange import stored_of
 from sextant.apiserver.subresources.pods import PodSubresources
 from sextant.apiserver.subresources.scale import ScaleHandlers
-from sextant.store.engine import KeyValue
 
 CORE = "/api/v1/namespaces/default"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
@@ -112,6 +112,7 @@ async def test_an_immutable_secret_that_a_release_stored_with_unused_bits_can_be
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "immutable": True, "type": "Opaque"}
     storage = api.server.registry.lookup("", "v1", "secrets").store.kind.objects
     await storage.create(storage.key("default", "a"), encode(secret | {"data": {"a": "YR==", "b": "YWJ="}}))
+    await migrate_objects(api.server, is_supervised=False)
     reply = await api.patch(f"{CORE}/secrets/a", {"metadata": {"labels": {"a": "b"}}})
     assert (reply.status, reply.json.get("data")) == (200, {"a": "YQ==", "b": "YWI="})
 
@@ -154,20 +155,15 @@ async def test_a_lease_that_a_release_stored_is_served_in_the_right_form(api):
     right = {"acquireTime": "2026-01-01T00:00:00.000000Z", "renewTime": "2026-01-01T00:00:00.123000Z"}
     metadata = {"name": "a", "namespace": "default", "uid": "1"}
     lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
-    events = await api.watch(LEASES)
     storage = api.server.registry.lookup("coordination.k8s.io", "v1", "leases").store.kind.objects
     await storage.create(storage.key("default", "a"), encode(lease))
+    await migrate_objects(api.server, is_supervised=False)
 
-    assert (await events.next())["object"]["spec"] == right
     assert (await api.get(f"{LEASES}/a")).json["spec"] == right
     for query in ("", "?resourceVersion=0", "?limit=1"):
         assert (await api.get(LEASES + query)).json["items"][0]["spec"] == right
     assert decode_envelope((await api.get(f"{LEASES}/a", accept=MEDIA_TYPE)).body)["spec"] == right
     assert right["renewTime"].encode() in (await api.get(f"{LEASES}/a", accept="application/yaml")).body
-
-
-def read_from_store(value):
-    return stored_of(KeyValue(key=b"k", value=value, create_revision=1, mod_revision=1, version=1, lease=0)).value
 
 
 @pytest.mark.parametrize(
@@ -183,7 +179,7 @@ def read_from_store(value):
 )
 def test_only_wrong_spellings_are_mended(api_version, kind, stored, served):
     header = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "a"}}
-    assert read_from_store(encode(header | stored)) == encode(header | served)
+    assert mended(encode(header | stored)) == encode(header | served)
 
 
 @pytest.mark.parametrize(
@@ -203,10 +199,10 @@ async def test_a_definition_is_stored_and_served_as_go_reads_it(api, stored, ser
 
     reply = await api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition(stored))
     assert repr(reply.json["spec"]["versions"]) == repr(definition(served)["spec"]["versions"])
-    assert read_from_store(encode(definition(stored))) == encode(definition(served))
+    assert mended(encode(definition(stored))) == encode(definition(served))
 
 
 def test_a_well_formed_value_is_not_parsed():
     header = {"apiVersion": "v1", "kind": "Event", "metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}}
     value = encode(header | {"eventTime": "2026-01-01T00:00:00.000000Z"})
-    assert read_from_store(value) is value
+    assert mended(value) is value

@@ -18,7 +18,6 @@ from librt.strings import BytesWriter
 
 from sextant.apimachinery import meta
 from sextant.apimachinery._steps import count_step, sorted_keys
-from sextant.apimachinery.protobuf._crd_schemas import SCHEMA_MESSAGES, well_typed
 from sextant.apimachinery.protobuf._framing import as_item, envelope, event_frame
 from sextant.apimachinery.protobuf.fields import Field, fields_of, is_plain_list, message_of, resolve
 from sextant.foundation.jsonio import JSONObject
@@ -102,11 +101,6 @@ class _Struct(_Type):
                 writer.write(out, member)
                 unwritten -= 1
         return out.getvalue()
-
-
-class _CrdSchema(_Struct):
-    def encode(self, value: Any) -> bytes:
-        return super().encode(well_typed(self._name, value))
 
 
 class _PlainList(_Type):
@@ -195,8 +189,6 @@ def _message(name: str) -> _Type:
     special = _SPECIAL.get(name.removeprefix("k8s.io."))
     if special is not None:
         return _Custom(special)
-    if name in SCHEMA_MESSAGES:
-        return _CrdSchema(name)
     return _PlainList(name) if is_plain_list(name) else _Struct(name)
 
 

@@ -52,15 +52,12 @@ class CustomResourceAdmission(BasePlugin):
 
 
 def _check_types(request: AdmissionRequest) -> None:
-    """Refuse mistyped values below ``items`` and ``additionalProperties``, unless an earlier release stored them."""
+    """Refuse mistyped values below ``items`` and ``additionalProperties``."""
     schema = request.registered.schema()
     if schema is None or not (errors := schema.decode_errors(request.new)):
         return
-    stored = set(schema.decode_errors(request.old))
     kind = request.registered.resource.kind
-    for error in errors:
-        if error not in stored:
-            raise bad_request(f'{kind} in version "v1" cannot be handled as a {kind}: {error.message}')
+    raise bad_request(f'{kind} in version "v1" cannot be handled as a {kind}: {errors[0].message}')
 
 
 def _terminating(request: AdmissionRequest) -> StatusError:

@@ -4,7 +4,6 @@ import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
 from sextant.apimachinery import status
-from sextant.apiserver.persistence._mending import mended
 from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.encryption import EncryptedBackend
@@ -155,4 +154,4 @@ def stored_of(kv: KeyValue) -> StoredObject:
     if not kv.value.startswith(b"{"):
         cause = "is encrypted with a key that is not configured, or was written by another server than this one"
         raise status.internal(f'the value of "{kv.key.decode()}" {cause}')
-    return StoredObject(kv.key, kv.mod_revision, mended(kv.value))
+    return StoredObject(kv.key, kv.mod_revision, kv.value)

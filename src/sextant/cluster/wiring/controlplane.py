@@ -200,6 +200,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
         has_cluster_dns=CLUSTER_DNS not in settings.disabled,
         has_storage_class=LOCAL_STORAGE not in settings.disabled,
         on_assembled=on_assembled,
+        is_supervised=True,
     )
 
 

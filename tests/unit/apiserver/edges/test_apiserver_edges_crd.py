@@ -82,19 +82,17 @@ def served(eventually):
 
 
 @pytest.mark.parametrize(("type_", "key"), [("array", "items"), ("object", "additionalProperties")])
-async def test_a_mistyped_value_in_a_nested_schema_is_refused_unless_it_is_stored(api, served, monkeypatch, type_, key):
+async def test_a_mistyped_value_in_a_nested_schema_is_refused(api, served, type_, key):
     def with_nested(**keywords: Any) -> dict[str, Any]:
         tags = {"type": type_, key: {"type": "string", **keywords}}
         return crd("widgets", version(schema={"openAPIV3Schema": schema(tags=tags)}))
 
     path = f"{CRDS}/widgets.example.com"
     assert (await api.post(CRDS, with_nested(nullable="true"))).code == 400
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("sextant.apiserver.crd.admission._check_types", lambda _: None)
-        assert (await api.post(CRDS, with_nested(nullable="true"))).code == 201
+    assert (await api.post(CRDS, with_nested(nullable=True))).code == 201
     await served(api)
     assert (await api.merge(path, {"metadata": {"labels": {"a": "b"}}})).code == 200
-    refused = await api.merge(path, with_nested(nullable="true", maxLength="1"))
+    refused = await api.merge(path, with_nested(nullable=True, maxLength="1"))
     assert refused.code == 400
     assert refused.body["message"].endswith(f"{key}.maxLength of type int64")
 

@@ -4,8 +4,7 @@ They are a MicroTime without exactly six digits or with an offset, a time with "
 or its definition, and a mistyped ``additionalProperties``. Base64 whose unused bits are set is corrected too, in an
 immutable object: the decoder clears those bits, so every update would seem to change the data.
 
-A value is mended when it comes from the store, so the watch cache and all encodings have the right form. The store
-keeps the old bytes until the object changes. Only a value in which a search finds such a spelling is parsed.
+Only a value in which a search finds such a spelling is parsed.
 """
 
 import base64
@@ -21,6 +20,7 @@ from sextant.api.kinds import catalog
 from sextant.apimachinery._spellings import canonical_time, may_have_whole_floats, with_integers
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.apimachinery.schema import Schema, compile_schema
+from sextant.apiserver._migrations.stored import ALL, StoredObjects
 from sextant.apiserver.persistence.encoded import encode
 
 _OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
@@ -32,6 +32,10 @@ _WRONG_MICRO_TIME = re.compile(rb'Time":"(?![-\d]{10}T[\d:]{8}\.\d{6}Z")')
 _WRONG_ADDITIONAL_PROPERTIES = re.compile(rb'"additionalProperties":[^{tf]')
 _UNUSED_BITS = re.compile(rb'="(?:(?<=[^AQgw]==")|(?<=[^AEIMQUYcgkosw048=]="))')
 _LOWER_CASE_TIME = re.compile(rb":\d\d(?:z|Z(?<=t\d\d:\d\d:\d\dZ))")
+
+
+async def respell_objects(objects: StoredObjects) -> None:
+    await objects.rewrite_all(ALL, mended)
 
 
 def mended(value: bytes) -> bytes:
