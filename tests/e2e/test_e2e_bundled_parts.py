@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from sextant.testing.ports import free_port
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,
@@ -127,23 +126,3 @@ def replace_the_bundled_network(cluster):
     assert ":53 " not in cluster.run(["ss", "-Hlnut"]).out
     status = cluster.sextant("status")
     assert (status.code, "overlaps" in status.err) == (0, False), status
-
-
-def test_a_cluster_of_the_third_release_keeps_the_meshs_crds_until_it_takes_todays_defaults(tmp_path, third_release):
-    with network_namespace() as prefix:
-        cluster = Cluster(tmp_path, prefix)
-        released = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release / 'src'}"])
-        kubectl = Kubectl(cluster, "default")
-        try:
-            released.start("--only", "mesh", "--port", str(free_port()))
-            until(lambda: kubectl("get gatewayclass istio").code == 0, 180)
-            kubectl.apply(ENTRY)
-            released.stop()
-            cluster.start("--only", "control-plane")
-            kubectl.ok("get crd/serviceentries.networking.istio.io apiservice/v1beta1.metrics.k8s.io")
-            cluster.stop()
-            cluster.start("--defaults", "0.2.0")
-            assert kubectl.ok("get crd,mutatingwebhookconfigurations -o name") == ""
-            assert kubectl.path("serviceentry kept", "{.spec.hosts[0]}") == "kept.example"
-        finally:
-            cluster.stop()

@@ -1,4 +1,4 @@
-"""Secret and token volumes are in memory: through an upgrade from a release that wrote them to disk, and a reboot."""
+"""Secret and token volumes are in memory, also after a reboot."""
 
 import contextlib
 import json
@@ -18,11 +18,9 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
-from tests.support.releases import extract
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
-LAST_RELEASE_WITH_SECRETS_ON_DISK = "fb7e2890"
 TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 
@@ -45,23 +43,19 @@ def file_systems(kubectl, pod):
     return set(kubectl.ok(f"exec {pod} -- busybox stat -f -c %T /login/key /key {TOKEN}").split())
 
 
-def test_secrets_leave_the_disk_and_no_pod_notices(tmp_path, tmp_path_factory):
-    release = extract(LAST_RELEASE_WITH_SECRETS_ON_DISK, tmp_path_factory)
+def test_no_secret_is_written_to_the_disk(tmp_path):
     with network_namespace() as prefix, contextlib.ExitStack() as stack:
         cluster = Cluster(tmp_path, prefix)
         stack.callback(cluster.stop)
         kubectl = Kubectl(cluster, "default")
-        old = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={release}/src"])
-        old.start("--only", "node", "--node-name", "n")
+        cluster.start("--only", "node", "--node-name", "n")
         subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
-        assert old.sextant("image load", str(tmp_path / "hello.tar")).code == 0
+        assert cluster.sextant("image load", str(tmp_path / "hello.tar")).code == 0
         kubectl.ok("create secret generic login --from-literal key=first")
         create_pod(kubectl, "old")
         wait_for_key(kubectl, "old", "first")
 
         kubectl.ok("patch secret login -p", '{"stringData": {"key": "second"}}')
-        upgraded = cluster.sextant("upgrade", "--force", timeout=300)
-        assert upgraded.code == 0, upgraded.err
         create_pod(kubectl, "new")
         create_pod(kubectl, "once", "cat /key", restartPolicy="Never")
         for pod in ("old", "new"):

@@ -200,8 +200,8 @@ async def test_a_container_whose_sandbox_is_lost_does_not_keep_the_runtime_from_
         assert (await cri.call("ListContainers")) == {"containers": []}
 
 
-async def test_containers_of_each_release_are_taken_over(daemon: Daemon, tmp_path: Path, each_release: Path) -> None:
-    with daemon.up(source=each_release / "src") as cri:
+async def test_the_last_releases_containers_are_adopted(daemon: Daemon, tmp_path: Path, last_release: Path) -> None:
+    with daemon.up(source=last_release / "src") as cri:
         await load(cri, tmp_path)
         sandbox = await cri.sandbox("p")
         old = await cri.run(sandbox, "old", ["sleep", "1000"])

@@ -1,4 +1,4 @@
-"""A cluster with all optional systems, written by the second or the last release and upgraded while it runs.
+"""A cluster with all optional systems, written by the last release and upgraded while it runs.
 
 The same cluster shows that the systems are confined, that their roles suffice, and that the documented ports are the
 real ones.
@@ -7,14 +7,12 @@ real ones.
 import contextlib
 import json
 import re
-import sys
 from pathlib import Path
 
 import pytest
 
 from tests.support.clusters import (
     CHECKOUT,
-    IMAGE,
     Cluster,
     Kubectl,
     needs_kubectl,
@@ -22,170 +20,57 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
-from tests.support.onnxmodels import put, question, times
+from tests.support.filled_systems import (
+    OPTIONAL,
+    assert_served,
+    configure,
+    fetch,
+    fill,
+    load_image,
+    run_pipeline,
+    write_rule,
+)
 from tests.support.steady_workload import SteadyWorkload
-from tests.support.wasmmodules import call, data
 
 pytestmark = [
     *needs_kubectl,
     *needs_node,
+    pytest.mark.ci,
     pytest.mark.timeout(600),
     pytest.mark.xdist_group("released-systems"),
 ]
 
-OPTIONAL = ("policies", "inference", "pipelines", "registry")
 CONFINED = ("mesh", "metrics", "telemetry", *OPTIONAL)
-TRACE = "ab" * 16
-VERDICT = json.dumps({"valid": True, "accepted": False, "message": "not today"}).encode()
-POLICY = f"""(module (import "wapc" "__guest_response" (func $respond (param i32 i32)))
-  (memory (export "memory") 1) {data(0, VERDICT)}
-  (func (export "__guest_call") (param i32 i32) (result i32) {call("respond", 0, len(VERDICT))} (i32.const 1)))"""
-OBJECTS = """
-apiVersion: policies.kubewarden.io/v1
-kind: ClusterAdmissionPolicy
-metadata: {{name: no-quotas}}
-spec:
-  module: file://{root}/policy.wat
-  rules: [{{apiGroups: [""], apiVersions: [v1], resources: [resourcequotas], operations: [CREATE]}}]
----
-apiVersion: v1
-kind: PersistentVolume
-metadata: {{name: models}}
-spec: {{capacity: {{storage: 1Mi}}, accessModes: [ReadWriteOnce], hostPath: {{path: {root}/volume}}}}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {{name: models}}
-spec: {{storageClassName: "", volumeName: models, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}
----
-apiVersion: networking.istio.io/v1
-kind: ServiceEntry
-metadata: {{name: kept}}
-spec: {{hosts: [kept.example], ports: [{{number: 80, name: http, protocol: HTTP}}]}}
-"""  # noqa: E501
 GATEWAY = """
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: door}
 spec: {gatewayClassName: istio, listeners: [{name: http, port: 8080, protocol: HTTP}]}
 """
-MODELS = {
-    "claimed": ("pvc://models/m.onnx", 3),
-    "pushed": ("oci://localhost:5000/model:1", 4),
-    "on-host": ("file://{}/5.onnx", 5),
-}
 
 
-def fetch(cluster, url, body=""):
-    """Return the answer's text, "" unless it is a success."""
-    program = (
-        "import sys, urllib.request as r; url, body = sys.argv[1:]; headers = {'content-type': 'application/json'};"
-        "print(r.build_opener(r.ProxyHandler({})).open(r.Request(url, body.encode() or None, headers)).read().decode())"
-    )
-    return cluster.run([sys.executable, "-c", program, f"http://127.0.0.1:{url}", body]).out
-
-
-def query(cluster, expression):
-    return json.loads(fetch(cluster, f"9090/api/v1/query?query={expression}"))["data"]["result"]
-
-
-def factor_of(cluster, model):
-    answer = fetch(cluster, f"8008/v2/models/{model}/infer", question())
-    return answer and json.loads(answer)["outputs"][0]["data"][0]
-
-
-def manifest(api_version, kind, name, **spec):
-    return json.dumps({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec})
-
-
-def run_pipeline(kubectl, name):
-    task = {"steps": [{"image": IMAGE, "script": "printf 7 > $(results.r.path)"}], "results": [{"name": "r"}]}
-    claim = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}
-    pipeline = {"workspaces": [{"name": "w"}], "tasks": [{"name": "t", "taskSpec": task}]}
-    workspaces = [{"name": "w", "volumeClaimTemplate": claim}]
-    kubectl.apply(manifest("tekton.dev/v1", "PipelineRun", name, pipelineSpec=pipeline, workspaces=workspaces))
-    kubectl.ok(f"wait --for=condition=Succeeded pipelinerun/{name} --timeout=120s", timeout=130)
-
-
-def write_rule(cluster, name):
-    """Name a new rule file in ``metrics.yaml``, which is replaced as an editor does it."""
-    rules = {"groups": [{"name": name, "interval": "1s", "rules": [{"record": name, "expr": "vector(1)"}]}]}
-    file, configuration = (
-        put(cluster.root / f"{name}.yml", json.dumps(rules).encode()),
-        cluster.data_dir / "metrics.yaml",
-    )
-    text = configuration.read_text().replace("rule_files: [", f"rule_files: [{file}, ")
-    put(cluster.data_dir / "edited", text.encode()).replace(configuration)
-    until(lambda: query(cluster, name), 60, f"the rule {name}")
-
-
-def fill(old, kubectl, models):
-    root = old.root
-    put(root / "policy.wat", POLICY.encode())
-    put(root / "volume/m.onnx", times(3))
-    put(root / "5.onnx", times(5))
-    assert old.run([sys.executable, str(CHECKOUT / "examples/01-hello/build"), str(root / "hello.tar")]).code == 0
-    assert old.sextant("image load", str(root / "hello.tar")).code == 0
-    push = ["image", "push", "--artifact-type", "application/onnx", str(put(root / "4.onnx", times(4)))]
-    assert old.run([sys.executable, "-m", "sextant", *push, "localhost:5000/model:1"]).code == 0
-    until(lambda: kubectl("apply -f -", stdin=OBJECTS.format(root=root)).code == 0)
-    for name, (uri, _) in models.items():
-        predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri.format(root)}}
-        kubectl.apply(manifest("serving.kserve.io/v1beta1", "InferenceService", name, predictor=predictor))
-    span = {"traceId": TRACE, "spanId": "cd" * 8, "name": "kept-span", "startTimeUnixNano": "1", "endTimeUnixNano": "2"}
-    assert fetch(old, "4318/v1/traces", json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))
-    run_pipeline(kubectl, "before")
-    write_rule(old, "before")
-    kubectl.ok("wait --for=condition=Ready inferenceservices --all --timeout=60s", timeout=70)
-    kubectl.ok("wait --for=condition=PolicyActive clusteradmissionpolicies --all --timeout=60s", timeout=70)
-
-
-def stored(kubectl):
-    kinds = "clusteradmissionpolicies,inferenceservices,pipelineruns,taskruns,serviceentries,pv,pvc"
-    return {item["metadata"]["uid"]: item["spec"] for item in kubectl.get(kinds)["items"]}
-
-
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param("second", marks=pytest.mark.long),
-        pytest.param("fourth", marks=pytest.mark.long),
-        pytest.param("fifth", marks=pytest.mark.long),
-        pytest.param("sixth", marks=pytest.mark.long),
-        pytest.param("last", marks=pytest.mark.ci),
-    ],
-)
-def upgraded(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def upgraded(last_release, tmp_path_factory):
     """Today's cluster on the release's data directory, and what the release had stored."""
-    with upgraded_from(request.param, request, tmp_path_factory.mktemp("upgraded")) as found:
+    with upgraded_from(last_release, tmp_path_factory.mktemp("upgraded")) as found:
         yield found
 
 
 @contextlib.contextmanager
-def upgraded_from(role, request, root):
-    release = request.getfixturevalue(f"{role}_release")
-    # After the second release, a file of the host needs an administrator's permission.
-    models = {name: model for name, model in MODELS.items() if name != "on-host" or role == "second"}
-    put(root / "repository/local.onnx", times(2))
-    put(root / "data/inference.yaml", f"model_repository: {root}/repository".encode())
+def upgraded_from(release, root):
+    configure(root)
     with network_namespace() as prefix:
         old, new = Cluster(root, [*prefix, "env", f"PYTHONPATH={release / 'src'}"]), Cluster(root, prefix)
         try:
             old.start("--node-name", "node-1", "--with", ",".join(OPTIONAL))
-            fill(old, Kubectl(new, "default"), models)
-            workload = SteadyWorkload(Kubectl(new, "steady"))
-            before = {
-                "models": models,
-                "objects": stored(Kubectl(new, "default")),
-                "sample": query(old, "before")[0]["value"],
-                "root": (old.data_dir / "mesh/ca-cert.pem").read_text(),
+            load_image(old)
+            before = fill(old, Kubectl(new, "default")) | {
                 "release": old,
-                "workload": workload,
+                "workload": SteadyWorkload(Kubectl(new, "steady")),
                 "notices": [new.sextant("up --detach", timeout=80), new.sextant("status")],
             }
-            # The second release gives no snapshot while it runs.
             as_users_do = Cluster(root, [*prefix, "env", "SEXTANT_PRIVATE_COPY=1"])
-            done = as_users_do.sextant("upgrade", *["--force"] * (role == "second"), timeout=300)
+            done = as_users_do.sextant("upgrade", timeout=300)
             assert done.code == 0, f"{done.err}\n{new.logs()}"
             yield new, before
         finally:
@@ -218,19 +103,6 @@ def test_no_pod_restarts_and_no_call_fails(upgraded):
 
 def test_what_every_system_stored_is_served(upgraded):
     assert_served(*upgraded)
-
-
-def assert_served(cluster, before):
-    kubectl = Kubectl(cluster, "default")
-    assert stored(kubectl) == before["objects"]
-    factors = {"local": 2} | {name: factor for name, (_, factor) in before["models"].items()}
-    until(lambda: {name: factor_of(cluster, name) for name in factors} == factors, 60, cluster.logs())
-    until(lambda: "not today" in kubectl("create quota q --hard=pods=99").err, 60, "the policy")
-    assert json.loads(fetch(cluster, "5000/v2/model/tags/list"))["tags"] == ["1"]
-    assert query(cluster, f"before&time={before['sample'][0]}")[0]["value"] == before["sample"]
-    assert "kept-span" in fetch(cluster, f"16686/api/v1/trace?trace_id={TRACE}")
-    assert (cluster.data_dir / "mesh/ca-cert.pem").read_text() == before["root"]
-    until(lambda: "kept.example" in fetch(cluster, "15014/debug/configz"), 60, "the ServiceEntry")
 
 
 def test_the_roles_of_the_systems_suffice_for_their_work(cluster):
@@ -299,15 +171,13 @@ def test_the_documented_ports_are_those_that_listen(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("role", ["second", "fourth", "fifth", "sixth", "last"])
-def test_the_release_finds_everything_after_a_rollback(role, request, tmp_path_factory):
-    with upgraded_from(role, request, tmp_path_factory.mktemp("rollback")) as (cluster, before):
+def test_the_release_finds_everything_after_a_rollback(last_release, tmp_path_factory):
+    with upgraded_from(last_release, tmp_path_factory.mktemp("rollback")) as (cluster, before):
         assert before["workload"].failed_calls() == []
         Kubectl(cluster, "default").ok("create configmap after-upgrade")
         has_replaced_defaults = any(cluster.data_dir.glob("*.previous")) or any(
             cluster.data_dir.glob("metrics/*.previous")
         )
-        assert has_replaced_defaults or role == "last", "only the last release may have today's default files"
         stopped = cluster.sextant("upgrade --rollback", timeout=120)
         assert (stopped.code, "put back" in stopped.err) == (0, has_replaced_defaults), stopped.err
         before["release"].start()

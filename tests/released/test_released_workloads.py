@@ -1,4 +1,7 @@
-"""Objects that the second release stored under laxer rules: no workload rolls out, and invalid ones stay usable."""
+"""Objects that the second release stored under laxer rules: no workload rolls out, and invalid ones stay usable.
+
+The recording is that release's control plane after it had created ``VALID``, and ``INVALID`` with a finalizer.
+"""
 
 import json
 
@@ -6,6 +9,7 @@ import pytest
 
 from sextant.testing.ports import free_port
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
+from tests.support.recordings import renew_authorities, unpack
 
 pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.timeout(600), pytest.mark.xdist_group("released-workloads")]
 
@@ -75,22 +79,14 @@ def rollout_state(kubectl):
 
 
 @pytest.fixture(scope="module")
-def upgraded(second_release, tmp_path_factory):
+def upgraded(tmp_path_factory):
     """Today's control plane on the release's data directory, and the pods and revisions that the release made."""
-    root = tmp_path_factory.mktemp("workloads")
-    old, new = Cluster(root, ["env", f"PYTHONPATH={second_release / 'src'}"]), Cluster(root)
-    kubectl, flags = Kubectl(new, "default"), ("--only", "control-plane", "--port", str(free_port()))
+    new = Cluster(tmp_path_factory.mktemp("workloads"))
+    before = set(map(tuple, unpack("0.1.0-second-lax-objects", new.root)["rollout"]))
+    renew_authorities(new.data_dir)
+    kubectl = Kubectl(new, "default")
     try:
-        old.start(*flags)
-        until(lambda: kubectl("get serviceaccount default").code == 0)
-        marked = [{**obj, "metadata": {**obj["metadata"], "finalizers": ["unqualified"]}} for obj in INVALID]
-        kubectl.ok("create --validate=false -f -", stdin=as_list(VALID + marked))
-        until(lambda: len(kubectl.get("pods")["items"]) == 5, what="a pod of each workload")
-        before = rollout_state(kubectl)
-    finally:
-        old.stop()
-    try:
-        new.start(*flags)
+        new.start("--only", "control-plane", "--port", str(free_port()))
         yield kubectl, before
     finally:
         new.stop()
@@ -98,6 +94,7 @@ def upgraded(second_release, tmp_path_factory):
 
 def test_no_workload_rolls_out_when_it_is_rewritten_without_its_zero_values(upgraded):
     kubectl, before = upgraded
+    kubectl.ok("get -f -", stdin=as_list(VALID))
     kubectl.ok(f"label {WORKLOADS} --all rewritten=yes")
     # A new generation makes each controller compare the rewritten template with its old revisions.
     kubectl.ok("patch deployment/web statefulset/db daemonset/agent -p", '{"spec": {"minReadySeconds": 1}}')

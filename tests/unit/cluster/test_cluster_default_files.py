@@ -1,9 +1,6 @@
 """The default metrics.yaml and telemetry.yaml follow the release and the cluster's settings until they are edited."""
 
 import json
-import os
-import subprocess
-import sys
 
 import pytest
 
@@ -14,14 +11,17 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.pod_logs import pod_logs_configuration, pod_logs_warning
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.systems import SYSTEMS
+from tests.support.recordings import root_of, unpack
 
-WRITE = """
-import pathlib, sys
-from sextant.cli.layout import Layout
-from sextant.cli.wiring import defaults
-for write in (defaults.telemetry_configuration, defaults.metrics_configuration):
-    write(Layout(pathlib.Path(sys.argv[1])))
-"""
+
+def put_recorded_defaults(version, layout):
+    """Give the data directory the default files that a release wrote, without the recorder's rule file."""
+    recorded = layout.root.parent / "recorded"
+    recorded.mkdir()
+    unpack(version, recorded)
+    for name in ("telemetry.yaml", "metrics.yaml"):
+        text = (recorded / "data" / name).read_text().replace(f"{root_of(version)}/before.yml, ", "")
+        (layout.root / name).write_text(text.replace(f"{root_of(version)}/data", str(layout.root).replace("$", "$$")))
 
 
 @pytest.fixture
@@ -53,21 +53,16 @@ def test_the_default_collector_is_not_given_the_users_kubeconfig(layout, monkeyp
 
 
 @pytest.mark.slow
-def test_the_defaults_of_the_second_release_are_replaced(layout, second_release):
-    (layout.root / "cluster.json").write_text("{}")
-    environment = os.environ | {"PYTHONPATH": str(second_release / "src")}
-    subprocess.run([sys.executable, "-c", WRITE, layout.root], env=environment, check=True)
+def test_the_defaults_of_the_second_release_are_replaced(layout):
+    put_recorded_defaults("0.1.0-second", layout)
     assert "otlp_http/metrics" not in (layout.root / "telemetry.yaml").read_text()
     assert "otlp_http/metrics" in config_files.telemetry_configuration(layout).read_text()
     assert "promote_resource_attributes" in config_files.metrics_configuration(layout).read_text()
 
 
 @pytest.mark.slow
-def test_a_released_collector_verifies_senders_also_if_it_was_edited(layout, third_release):
-    environment = os.environ | {"PYTHONPATH": str(third_release / "src")}
-    script = WRITE.replace("cli.layout", "cluster.layout")
-    script = script.replace("cli.wiring import", "cluster.defaults import config_files as")
-    subprocess.run([sys.executable, "-c", script, layout.root], env=environment, check=True)
+def test_a_released_collector_verifies_senders_also_if_it_was_edited(layout):
+    put_recorded_defaults("0.1.0-third", layout)
     file, settings = layout.root / "telemetry.yaml", ClusterSettings()
     released = file.read_text()
     assert "verify_senders" not in released

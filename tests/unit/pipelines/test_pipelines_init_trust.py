@@ -1,9 +1,7 @@
 """A commit gains nothing through ``sextant pipeline init`` beyond pods of the level ``baseline`` in staging."""
 
-import asyncio
 import json
-import os
-import sys
+import lzma
 from unittest.mock import AsyncMock
 
 import pytest
@@ -16,6 +14,7 @@ from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.taskrun.pod import PodBuilder
 from sextant.addons.pipelines.taskrun.steps import Attempt
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.persistence.encoded import encode
 from sextant.client.lookup import find
 from sextant.client.resources import (
     CLUSTERROLEBINDINGS,
@@ -30,11 +29,13 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.dev.delivery.initialization import Options, initialize
 from sextant.foundation import yamlio
+from sextant.store.engine import PutRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow_list
 from tests.support.git_servers import git
 from tests.support.package_indexes import PackageIndex, zipped
 from tests.support.pipelines import controller
+from tests.support.recordings import FOLDER as RECORDINGS
 
 pytestmark = pytest.mark.ci
 
@@ -77,8 +78,8 @@ def unasked_registries(monkeypatch):
 
 
 @pytest.fixture
-async def repository(tmp_path, request):
-    options = ClusterOptions((), scheduler=False, listen="third_release" in request.fixturenames)
+async def repository(tmp_path):
+    options = ClusterOptions((), scheduler=False)
     async with Cluster(options) as cluster, controller(cluster, webhook_port=0):
         yield Repository(cluster, tmp_path)
 
@@ -242,19 +243,14 @@ async def test_the_task_fetch_gets_no_token_of_the_account_that_creates_runs(rep
 
 
 @pytest.mark.long
-async def test_an_edited_installation_of_the_third_release_is_kept_with_warnings(repository, third_release):
-    async def released_init(*flags):
-        flags += ("--url=https://git.example/a", "--trigger=gitlab", "--registry=localhost:1")
-        flags += ("--dependency-proxy=http://localhost:1", "--tools-image=localhost:1/t")
-        settings = {"PYTHONPATH": str(third_release / "src"), "KUBECONFIG": str(repository.cluster.kubeconfig)}
-        settings["SEXTANT_DATA_DIR"] = str(repository.directory / "data")
-        command = (sys.executable, "-m", "sextant", "pipeline", "init", *flags, repository.directory)
-        assert await (await asyncio.create_subprocess_exec(*command, env=os.environ | settings)).wait() == 0
-
-    await released_init("--no-install")
-    repository.edit("- configmaps", "- configmaps\n  - secrets")
-    repository.edit("secretName: release-key", "secretName: own-key")
-    await released_init()
+async def test_an_edited_installation_of_the_third_release_is_kept_with_warnings(repository):
+    """The release has installed files in which the user had added a right to Secrets and named another key."""
+    recorded = json.loads(lzma.decompress((RECORDINGS / "0.1.0-third-pipeline.json.xz").read_bytes()))
+    for name, text in recorded["files"].items():
+        (repository.directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (repository.directory / name).write_text(text)
+    for key, obj in recorded["objects"].items():
+        await repository.cluster.api.server.engine.put(PutRequest(key.encode(), encode(obj)))
     await repository.init()
     for warning in ("create secrets", "the Secret own-key", "staging enforces no Pod", "as the runs need the host"):
         assert warning in repository.warnings()

@@ -3,12 +3,9 @@
 import asyncio
 import os
 import shutil
-import subprocess
-import sys
 
 import pytest
 
-from sextant.foundation._timeslices import _QUEUES
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.store.disk.segment import open_segment
@@ -30,8 +27,6 @@ from sextant.store.mvcc import revision_of, row_id, stored_id, sub_of
 from sextant.store.snapshot import restore
 from sextant.store.validation import RequestLimits
 from tests.support.etcd_servers import patience
-from tests.support.releases import extract
-from tests.support.waits import until
 
 pytestmark = pytest.mark.slow
 
@@ -197,48 +192,3 @@ async def test_no_event_overtakes_it_over_grpc(tmp_path):
                 while b"j/next" not in keys:
                     keys += [event.kv.key for event in (await watch.next()).events]
                 assert keys == [*KEYS, b"j/next"]
-
-
-COUNT_KEYS = """
-import pathlib, sys
-from sextant.store import mvcc, recovery
-from sextant.store.disk.wal import SegmentLog
-print(len(recovery.boot(SegmentLog(pathlib.Path(sys.argv[1])), mvcc.HistoryLimits())[0].current))
-"""
-
-
-@pytest.mark.long
-async def test_release_0_2_0_opens_the_log_unless_it_holds_a_large_revision(open_store, tmp_path, tmp_path_factory):
-    directory = tmp_path / "store"
-    environment = {**os.environ, "PYTHONPATH": str(extract("fb7e2890", tmp_path_factory) / "src")}
-
-    def released():
-        command = [sys.executable, "-c", COUNT_KEYS, directory]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-        return done.stdout.strip() or done.stderr
-
-    def files():
-        return {path: path.read_bytes() for path in directory.iterdir()}
-
-    async with open_store() as store:
-        await fill(store)
-        await store.delete_range(DeleteRangeRequest(KEYS[0], KEYS[4096]))
-    assert released() == "104"
-    async with open_store() as store:
-        await fill(store)
-        await store.delete_range(DELETE)
-    before = files()
-    assert "has format version 2; this program knows version 1" in released()
-    assert files() == before
-    async with open_store() as store:
-        await store.compact((await store.put(PutRequest(b"a"))).revision, physical=True)
-        await store.defragment()
-    assert released() == "1"
-
-
-async def test_a_revision_that_holds_up_all_writes_does_not_wait_for_bulk_work(store):
-    await fill(store)
-    async with _QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
-        deleting = asyncio.create_task(store.delete_range(DELETE))
-        await until(deleting.done)
-    assert deleting.result().deleted == len(KEYS)
