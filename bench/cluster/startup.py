@@ -84,7 +84,7 @@ def get() -> Iterator[Result]:
         if kubectl := shutil.which("kubectl"):
             clients.append(["env", kubectl, access, f"--cache-dir={directory / 'cache'}"])
         try:
-            sextant(directory, "up", "--detach", "--no-node")
+            sextant(directory, "up", "--detach", "--without=node")
             asyncio.run(CLOCK.sleep(5))
             subprocess.run([*clients[0], "apply", "-f", "-"], input=pods(), check=True, stdout=subprocess.DEVNULL)
             asyncio.run(CLOCK.sleep(2))  # that command has made the supervisor start the fork server

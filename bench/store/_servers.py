@@ -70,7 +70,8 @@ def both() -> Iterator[list[Server]]:
 @contextlib.contextmanager
 def ours(directory: Path) -> Iterator[Server]:
     address = _free_address()
-    command = [sys.executable, "-m", "sextant", "run", "store", f"--data-dir={directory}", f"--listen={address}"]
+    command = [sys.executable, "-m", "sextant", "run", "etcd", f"--data-dir={directory}"]
+    command.append(f"--listen-client-urls=http://{address}")
     with _started(command, address) as server:
         yield server
 

@@ -210,7 +210,7 @@ def test_a_broken_configuration_is_explained_and_harms_nothing(cluster, tmp_path
 
 
 def test_a_lost_control_plane_is_reported_once(tmp_path):
-    flags = ("--no-node", "--without", "mesh,telemetry,console", "--with", "alertmanager")
+    flags = ("--without", "node,mesh,telemetry,console", "--with", "alertmanager")
     config = "route: {receiver: a, group_by: [alertname, control_plane], group_wait: 1s}\n"
     config += f"receivers: [{{name: a, webhook_configs: [{{url: '{WEBHOOK}/hook'}}]}}]\n"
     messages = tmp_path / "messages"
@@ -227,7 +227,7 @@ def test_a_lost_control_plane_is_reported_once(tmp_path):
         first.sextant("up", "--ha", "--detach", "--advertise-address", first.address, *flags)
         join = first.sextant("token", "create", "--control-plane", "--print-join-command").split()
         for host in (second, third):
-            host.sextant(*join[1:], "--no-node")
+            host.sextant(*join[1:], "--without=node")
         for host in hosts:
             wanted = "count(member:etcd_peer_connected:bool == 1) == 2 and on () alertmanager_cluster_members == 3"
             until(lambda host=host, wanted=wanted: query(host, wanted), 150, host.logs())

@@ -115,9 +115,9 @@ def test_dev_docker_follows_builds_and_the_compose_file(compose):
     rules = [{"action": "sync", "path": "src", "target": "/code"}]
     web = service("echo has $$X $$(cat /code/a); exec sleep inf", build=".", develop={"watch": rules})
     compose.define(web=web, db=service())
-    compose.dev("--docker --local --once")
+    compose.dev("--docker --local-cluster --once")
     db = compose("ps -q db").lines
-    with watching(compose, "--docker --local", "dev") as prints:
+    with watching(compose, "--docker --local-cluster", "dev") as prints:
         write(compose, {"src/secret": "x", "src/a": "two"})
         until(lambda: compose("exec web sh -c 'cat /code/*'").out == "two", 30)
         write(compose, {"Dockerfile": f"{dockerfile}COPY missing /\n"})
@@ -130,7 +130,7 @@ def test_dev_docker_follows_builds_and_the_compose_file(compose):
         prints("cannot sync web")
         prints("has now three")
     assert (compose("ps -q db").lines, objects(compose, "deployments")) == (db, [])
-    compose.dev("--docker --local --delete")
+    compose.dev("--docker --local-cluster --delete")
     assert compose.states() == {}
 
 
@@ -150,7 +150,7 @@ def test_an_edit_starts_a_crashed_service_and_reaches_no_privileged_one(compose)
 
 
 def test_dev_docker_names_what_it_cannot_use(compose):
-    assert "needs a Compose file" in compose.dev("--docker --local", code=1).err
+    assert "needs a Compose file" in compose.dev("--docker --local-cluster", code=1).err
     compose.define(web=service())
     for flag in ("--debug", "--port=8080", "--namespace=other"):
         assert f"--docker and {flag.partition('=')[0]} exclude" in compose.dev(f"--docker {flag}", code=2).err

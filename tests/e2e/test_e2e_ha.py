@@ -100,8 +100,8 @@ def test_a_cluster_converts_grows_and_outlives_its_first_machine(machines: list[
     before, token = write(first, "before"), Kubectl(first, "default").ok("create token default").strip()
     succeed(first, "up", *FIRST)
     words = join_words(first)
-    succeed(second, "join", *words, "--no-node", "--node-name", "cp2")
-    succeed(third, "join", *words, "--no-node", "--node-name", "cp3")
+    succeed(second, "join", *words, "--without=node", "--node-name", "cp2")
+    succeed(third, "join", *words, "--without=node", "--node-name", "cp3")
     assert "3 of 3 voting members healthy" in succeed(third, "status")
     assert read(third, "before") == before, "the UID and the resourceVersion are kept"
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
@@ -145,13 +145,13 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
         (f"{words[3].rpartition('.')[0]}.{'0' * 64}", "does not decrypt"),
         (revoked[3], "has expired, was deleted"),
     ):
-        assert reason in refusal(second, "join", *words[:3], token, *words[4:], "--no-node")
+        assert reason in refusal(second, "join", *words[:3], token, *words[4:], "--without=node")
     assert not (second.data_dir / "pki").exists()
-    assert "already has the member cp1" in refusal(second, "join", *words, "--no-node", "--node-name", "cp1")
+    assert "already has the member cp1" in refusal(second, "join", *words, "--without=node", "--node-name", "cp1")
     assert "has not finished joining" in refusal(second, "up", "--detach")
     assert "has not finished joining" in refusal(second, "status")
 
-    two, three = [*words, "--no-node", "--node-name", "cp2"], [*words, "--no-node", "--node-name", "cp3"]
+    two, three = [*words, "--without=node", "--node-name", "cp2"], [*words, "--without=node", "--node-name", "cp3"]
     with second.running([sys.executable, "-m", "sextant", "join", *two, "--data-dir", str(second.data_dir)]):
         until(lambda: "cp1" in (second.data_dir / "etcd/member.json").read_text().partition("peers")[2])
     crash(second)
@@ -166,13 +166,13 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
     succeed(first, "member remove -y", "cp3")
     until(lambda: "was removed from its cluster" in third.sextant("status").out)
     assert "was removed from its cluster" in refusal(third, "up", "--detach")
-    succeed(third, "join", *join_words(second), "--no-node")
+    succeed(third, "join", *join_words(second), "--without=node")
 
     crash(first)
     succeed(first, "forget", "--yes")
     write(second, "without-the-first")
     # the token is older than the members that are left
-    replacement = ["192.0.2.2:6443", *early[1:], "--no-node", "--node-name", "cp1"]
+    replacement = ["192.0.2.2:6443", *early[1:], "--without=node", "--node-name", "cp1"]
     assert "sextant member remove cp1" in refusal(first, "join", *replacement)
     removed = succeed(third, "member remove -y", "192.0.2.1")
     assert_shown("run-several-control-planes.md", "sextant member remove -y cp1", removed)
@@ -191,7 +191,7 @@ def stopped_refusal(machine: Cluster, *flags: str) -> str:
 def test_backups_are_taken_and_restored_without_a_quorum(machines: list[Cluster], tmp_path: Path) -> None:
     first, second, third = machines
     succeed(first, "up", *FIRST, "--only", "control-plane", "--node-name", "cp1")
-    succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
+    succeed(second, "join", *join_words(first), "--without=node", "--node-name", "cp2")
     kept = write(first, "kept")
     assert read(second, "kept") == kept
     crash(first)
@@ -211,7 +211,7 @@ def test_backups_are_taken_and_restored_without_a_quorum(machines: list[Cluster]
         succeed(third, "restore", str(tmp_path / archive))
         succeed(third, "up", "--detach", "--advertise-address", "192.0.2.3")
         assert read(third, "kept") == kept
-    succeed(first, "join", *join_words(third), "--no-node")  # its old data is of another etcd cluster
+    succeed(first, "join", *join_words(third), "--without=node")  # its old data is of another etcd cluster
     assert read(first, "kept") == kept
     assert "2 of 2 voting members healthy" in succeed(first, "status")
 
@@ -248,7 +248,7 @@ def test_a_workers_pod_is_reached_without_a_node_and_outlives_a_rotation(
     first, second, worker = machines
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
     succeed(first, "up", *FIRST, "--only", "node", "--node-name", "cp1")
-    succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
+    succeed(second, "join", *join_words(first), "--without=node", "--node-name", "cp2")
     words = succeed(first, "token create", "--print-join-command").split()[2:]
     assert "Denied: another machine is the node" in refusal(worker, "join", *words, "--node-name", "cp1")
     succeed(worker, "join", *words, "--node-name", "far")
@@ -364,7 +364,7 @@ def test_a_control_plane_without_a_node_calls_webhooks_and_aggregated_apis_in_po
     )
     (tmp_path / "pair.pem").write_bytes(certificate + key)
     succeed(first, "up", *FIRST, "--only", "node", "--node-name", "cp1")
-    succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
+    succeed(second, "join", *join_words(first), "--without=node", "--node-name", "cp2")
     succeed(worker, "join", *succeed(first, "token create", "--print-join-command").split()[2:], "--node-name", "far")
     deploy(worker, "far")
     kubectl.apply(EXTENSION_OBJECTS.format(bundle=base64.b64encode(certificate).decode()))

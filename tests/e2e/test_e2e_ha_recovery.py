@@ -47,7 +47,7 @@ def hosts(tmp_path_factory):
         first.sextant("up", "--ha", "--detach", "--advertise-address", first.address, "--only", "control-plane")
         command = first.sextant("token", "create", "--control-plane", "--print-join-command").split()
         for host in others:
-            host.sextant(*command[1:], "--no-node")
+            host.sextant(*command[1:], "--without=node")
         first.succeed("kubectl", "create", "secret", "generic", "before")
         yield cluster.control_planes
 

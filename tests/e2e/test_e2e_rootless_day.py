@@ -333,9 +333,9 @@ def test_services_keep_what_they_wrote_under_0_4_0(rootless_docker, start):
             for service, (_, place) in writers.items():
                 run(service, f"umask 077; mkdir {place}; echo old >{place}/file")
             machine.release = CURRENT
-            machine.succeed("upgrade")
+            machine.succeed("down")
+            machine.succeed("up", "--detach")
             if "compose" in start:
-                run("web", "touch /w/as-before")
                 machine.succeed("compose", "down")
             machine.succeed(*start.split())
             machine.succeed("compose", "restart", "pulled")  # a running container stays as it is
@@ -346,15 +346,6 @@ def test_services_keep_what_they_wrote_under_0_4_0(rootless_docker, start):
             for service in ("web", "pulled"):
                 run(service, f"touch /w/{service}")
                 assert (machine.project / service).owner() == USER
-
-            assert "'sextant down' first" in machine.sextant("upgrade", "--rollback").err
-            machine.succeed("down")
-            machine.succeed("upgrade", "--rollback")
-            machine.release = "0.4.0"
-            machine.succeed("up", "--detach")
-            machine.succeed(*start.split(), BUILDAH_RUNTIME="runc")
-            for service, (_, place) in writers.items():
-                assert run(service, f"cd {place}; echo back >>file; cat file") == ["old", "new", "back"]
 
 
 @contextlib.contextmanager

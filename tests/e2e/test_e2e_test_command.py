@@ -104,7 +104,7 @@ def test_clusters_run_side_by_side_in_silence(start):
 @pytest.mark.parametrize(
     ("arguments", "code", "message"),
     [
-        (["--controllers", "jobs", "--", "true"], 1, "unknown controllers"),
+        (["--builtin-controllers", "jobs", "--", "true"], 1, "unknown controllers"),
         ([], 2, "name the command"),
         (["--nodes", "-1", "--", "true"], 2, "neither a number of nodes nor a file"),
         (["advance", "soon"], 2, "not a duration"),
@@ -270,7 +270,9 @@ class TestEnvtest:
              spec: {template: {spec: {restartPolicy: Never, containers: [{name: app, image: app}]}}}}"""
         managers = "sextant get node/own job/own --show-managed-fields -o json"
         script = f"sextant test advance 10m; {managers}"
-        code, out, err = finish(start("--envtest", "--controllers", "*,-job", "-f", "-", "--", suite, script), objects)
+        code, out, err = finish(
+            start("--envtest", "--builtin-controllers", "*,-job", "-f", "-", "--", suite, script), objects
+        )
         assert code == 0, err
         entries = [entry for obj in json.loads(out)["items"] for entry in obj["metadata"].get("managedFields", ())]
         assert {entry["manager"] for entry in entries} == {"sextant"}

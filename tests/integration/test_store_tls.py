@@ -21,7 +21,7 @@ def serving(kind, directory, authority):
     address, tls = f"localhost:{free_port()}", authority.server_tls()
     files = [f"--cert-file={tls.cert_file}", f"--key-file={tls.key_file}", f"--trusted-ca-file={authority.ca_file}"]
     if kind == "ours":
-        command = [sys.executable, "-m", "sextant", "run", "store", f"--listen={address}", *files]
+        command = [sys.executable, "-m", "sextant", "run", "etcd", f"--listen-client-urls=https://{address}", *files]
     else:
         peer, url = f"http://127.0.0.1:{free_port()}", f"https://{address}"
         command = [ETCD, f"--listen-client-urls={url}", f"--advertise-client-urls={url}", "--client-cert-auth", *files]

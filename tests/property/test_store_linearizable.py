@@ -45,7 +45,7 @@ EVERYTHING = RangeRequest(b"\0", b"\0")
 
 
 class Server:
-    """``sextant run store`` on one directory, killed and started again at will; always on a port of its own choice."""
+    """``sextant run etcd`` on one directory, killed and started again at will; always on a port of its own choice."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -54,16 +54,7 @@ class Server:
         self.kills = 0
 
     async def start(self):
-        arguments = [
-            "run",
-            "store",
-            "--listen",
-            "127.0.0.1:0",
-            "--data-dir",
-            str(self.directory),
-            "--log-format",
-            "json",
-        ]
+        arguments = ["run", "etcd", "--listen-client-urls=http://127.0.0.1:0", f"--data-dir={self.directory}"]
         # with files so small that they begin and are replaced all the time
         code = "from sextant.store.disk import wal, appender; wal.SEGMENT_BYTES = 20_000; appender.ROOM_BYTES = 5000\n"
         code += "import sys; from sextant.cli.main import main; sys.exit(main())"

@@ -118,5 +118,6 @@ def etcd_server(directory: Path, *options):
 def sextant_server(directory: Path, port=None):
     """Return our store as a process, not started."""
     address = f"127.0.0.1:{port or free_port()}"
-    command = [sys.executable, "-m", "sextant", "run", "store", f"--listen={address}", f"--data-dir={directory}"]
+    command = [sys.executable, "-m", "sextant", "run", "etcd", f"--data-dir={directory}"]
+    command.append(f"--listen-client-urls=http://{address}")
     return Server(command, address, directory.with_suffix(".log"))

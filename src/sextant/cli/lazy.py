@@ -23,8 +23,6 @@ class LazyGroup(Group):
 
     package: ClassVar[str]
     sections: ClassVar[Sections]
-    unlisted: ClassVar[frozenset[str]] = frozenset()
-    """The commands that the help leaves out, because another one does the same."""
 
     @property
     def _entries(self) -> dict[str, tuple[str, str]]:
@@ -45,7 +43,7 @@ class LazyGroup(Group):
 
     def summaries(self, ctx: click.Context) -> dict[str, str]:
         del ctx
-        return {name: text for name, (_, text) in self._entries.items() if name not in self.unlisted}
+        return {name: text for name, (_, text) in self._entries.items()}
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         listed = self.summaries(ctx)

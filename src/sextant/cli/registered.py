@@ -23,24 +23,25 @@ from sextant.foundation.registry import Factory
 PARTS = frozenset({"resource-metrics", "store-server"})
 """Systems that are run by a command with a different name."""
 
+_RUN_AS_PROGRAMS = frozenset({"store", "metrics", "telemetry"})
+"""The systems that 'run etcd', 'run prometheus' and 'run otelcol' start."""
+
 _SCALARS = frozenset({str, int, float, bool, Path})
 _EXAMPLE_FLAGS = {
     "api-balancer": "--kubeconfig admin.conf --server 192.0.2.1:6443 --state-file servers.json",
     "image-policy": "--file image-policies.json",
     "inference": "--model-repository models",
     "mesh": "--kubeconfig ~/.kube/config",
-    "metrics": "--config-file prometheus.yml --data ./samples",
     "pipelines": "--kubeconfig ~/.kube/config",
     "policies": "--kubeconfig ~/.kube/config",
     "registry": "--directory ./registry --port 5000",
-    "telemetry": "--uris collector.yaml",
 }
 
 
 def names() -> list[str]:
     """Return the sorted names of the registered programs and components that ``sextant run`` can start."""
     registry = installed()
-    return sorted({*registry.types("program"), *registry.types("system")} - PARTS)
+    return sorted({*registry.types("program"), *registry.types("system")} - PARTS - _RUN_AS_PROGRAMS)
 
 
 def command(name: str) -> click.Command | None:
@@ -48,7 +49,7 @@ def command(name: str) -> click.Command | None:
     registry = installed()
     if name in registry.types("program"):
         return ProgramCommand(name, registry.get("program", name))
-    if name in registry.types("system"):
+    if name in registry.types("system") and name not in _RUN_AS_PROGRAMS:
         return system_command(registry.get("system", name))
     return None
 

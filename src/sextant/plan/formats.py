@@ -84,7 +84,6 @@ def scrubbed(report: Report, redactor: Redactor) -> Report:
 def as_json(report: Report) -> str:
     document = {
         "version": 1,
-        "verdict": outcome(report),
         "outcome": outcome(report),
         "failures": failures(report),
         **msgspec.to_builtins(report),

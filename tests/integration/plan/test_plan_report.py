@@ -299,7 +299,7 @@ def test_a_secret_is_missing_only_if_secrets_were_seen(saved, tmp_path, capfd, s
     (tmp_path / "web.yaml").write_text(yaml.safe_dump(web(key="password", replicas=2)))
     code, output = run_plan(capfd, "--from", tmp_path / "snapshot", "-f", tmp_path / "web.yaml", "-o=json")
     report = orjson.loads(output)
-    assert (code, report["verdict"]) == ((1, "problems") if sees_secrets else (0, "incomplete"))
+    assert (code, report["outcome"]) == ((1, "problems") if sees_secrets else (0, "incomplete"))
     assert [one["resources"] for one in report["notSeen"]] == ([] if sees_secrets else [["secrets"]])
     assert report["requests"] == {"cpuMillis": 20, "memoryBytes": 0}
 

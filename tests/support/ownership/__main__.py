@@ -51,7 +51,7 @@ class Runner:
         """Play one sequence. A failure ends it and is printed."""
         arguments = self._arguments
         subject = LAST if arguments.release else CURRENT
-        start = arguments.start or (subject, *COMMITS)[seed % 3]
+        start = arguments.start or (subject if arguments.release else (CURRENT, LAST)[seed % 2])
         setup = Setup(start, subject, arguments.rootless, arguments.patience)
         count = min(arguments.length, arguments.steps - self.counts.total())
         try:

@@ -66,7 +66,7 @@ def test_a_taken_port_is_named_with_its_holder():
 @pytest.mark.slow
 def test_up_says_at_once_that_a_port_is_taken(cli, tmp_path):
     with listening() as port:
-        result = cli("up", "--no-node", "--detach", "--data-dir", str(tmp_path), "--port", str(port))
+        result = cli("up", "--without=node", "--detach", "--data-dir", str(tmp_path), "--port", str(port))
     assert result.code == 1
     assert f"port {port} on 127.0.0.1 cannot be used" in result.err
     assert supervisor_pid(Layout(tmp_path)) is None
@@ -142,7 +142,7 @@ def kill_and_wait(layout):
 def test_what_cannot_start_is_shown_with_its_log(cli, tmp_path):
     (tmp_path / "pki").write_text("a file in place of a directory")
     try:
-        result = cli("up", "--no-node", "--detach", "--data-dir", str(tmp_path), "--port", str(free_port()))
+        result = cli("up", "--without=node", "--detach", "--data-dir", str(tmp_path), "--port", str(free_port()))
         assert result.code == 1
         # up polls, so on a busy machine the third back-off can pass unseen
         assert re.search(r"error: the cluster is not ready: control-plane ended [3-9] times", result.err)

@@ -60,7 +60,6 @@ def test_unknown_command(cli):
         (["get", "pods", "--watchh"], "--watch"),
         (["get", "pods", "-n"], "requires an argument"),
         (["logs", "x", "--since=soon"], "'soon' is not a duration (such as 5s, 2m or 1h30m)"),
-        (["run", "store", "--listen", "2379"], "'2379' is not HOST:PORT"),
     ],
 )
 def test_wrong_values_say_what_is_right(cli, arguments, text):
@@ -68,12 +67,6 @@ def test_wrong_values_say_what_is_right(cli, arguments, text):
     assert result.code == 2
     assert result.err.startswith("error: ")
     assert text in result.err
-
-
-def test_a_store_without_tls_cannot_require_client_certificates(cli, monkeypatch, tmp_path):
-    monkeypatch.setattr("sextant.cluster.serve.serve", lambda *_, **__: 0)
-    result = cli("run", "store", "--listen=127.0.0.1:0", f"--data-dir={tmp_path}", "--trusted-ca-file=ca.pem")
-    assert (result.code, "--trusted-ca-file needs --cert-file" in result.err) == (2, True)
 
 
 @pytest.mark.parametrize(

@@ -26,11 +26,11 @@ def paths(text):
 
 
 REPORTS = paths("""
-    status, doctor, why, flows, changes, explain pod, whatif {add-nodes apply drain}, plan, alerts test, version,
+    status, doctor, why, flows, changes, explain pod, whatif {add-nodes apply}, plan, alerts test, version,
     components, get, apply, api-resources, image {ls verify}, registry {audit garbage-collect}, snapshot list,
-    token list, member list, certs check-expiration, ctr plugins {ls list},
+    token list, member list, certs check-expiration, ctr plugins ls,
     mesh {analyze envoy-stats explain plan proxy-config proxy-status validate},
-    store {get watch status history version}, store lease {list timetolive}, store auth status, store user {get list},
+    store {get watch history version}, store lease {list timetolive}, store auth status, store user {get list},
     store role {get list}, store endpoint {hashkv health status}, store member list, store alarm list,
     store snapshot status""")
 """They report or list, so they have -o json."""
@@ -65,8 +65,7 @@ OTHERS = {
         store snapshot {restore save}"""),
     "it runs a server": paths("""
         run {api-balancer apiserver bundled-objects console control-plane controllers etcd-member image-policy
-        inference managed-alertmanager mesh metrics node node-listeners pipelines policies registry runtime scheduler
-        store telemetry}"""),
+        inference managed-alertmanager mesh node node-listeners pipelines policies registry runtime scheduler}"""),
 }
 
 PROGRAMS = paths("""
@@ -212,12 +211,6 @@ def test_image_load_takes_one_archive(cli, words, said):
     assert said in refused.err
 
 
-def test_no_message_advises_a_flag_that_the_help_leaves_out():
-    unlisted = re.compile(r"""(?<!/)--no-node\b|["']--node["']|out of --controllers""")
-    sources = (Path(__file__).parents[3] / "src/sextant").rglob("*.py")
-    assert [path.name for path in sources if unlisted.search(path.read_text())] == []
-
-
 def test_every_spelling_of_a_verb_works_where_one_does(groups):
     for path, context in groups.items():
         group = context.command
@@ -332,16 +325,8 @@ def test_the_page_has_every_spelling_that_the_help_leaves_out(own, groups):
 @pytest.mark.parametrize(
     ("command", "shown", "unlisted"),
     [
-        ("up", "--without", "--no-node"),
-        ("join", "--without", "--no-node"),
-        ("dev", "--local-cluster", "--local"),
-        ("why", "--jaeger", "--traces"),
-        ("test", "--builtin-controllers", "--controllers"),
-        ("whatif", "add-nodes", "drain"),
-        ("run", "etcd", "store"),
-        ("run", "prometheus", "metrics"),
-        ("run", "otelcol", "telemetry"),
-        ("store", "endpoint", "status"),
+        ("run", "etcd", "etcdctl"),
+        ("run", "prometheus", "promtool"),
         ("ctr plugins", "ls", "list"),
     ],
 )
@@ -351,15 +336,23 @@ def test_the_help_shows_one_of_two_forms(cli, command, shown, unlisted):
 
 
 @pytest.mark.parametrize(
-    ("command", "shown", "unlisted"),
+    "words",
     [
-        ("dev", "--local-cluster", "--local"),
-        ("why", "--jaeger=URL", "--traces=URL"),
-        ("test", "--builtin-controllers=x", "--controllers=x"),
+        "up --no-node",
+        "join --node",
+        "dev --local",
+        "why --traces=URL",
+        "test --controllers=x",
+        "whatif drain a",
+        "store status",
+        "run store",
+        "run metrics",
+        "run telemetry",
     ],
 )
-def test_a_released_flag_does_what_its_listed_form_does(own, command, shown, unlisted):
-    assert parsed(own[command], [shown]) == parsed(own[command], [unlisted]) != parsed(own[command], [])
+def test_a_former_spelling_is_refused(cli, words):
+    refused = cli(*words.split(), "--help")
+    assert (refused.code != 0, refused.out) == (True, "")
 
 
 def test_only_kubectls_commands_are_listed_as_kubectls():

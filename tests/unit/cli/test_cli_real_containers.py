@@ -29,7 +29,7 @@ def refusal(*flags: str) -> str:
         "--api-only",
         "--explore",
         "--local=a=b",
-        "--controllers=*",
+        "--builtin-controllers=*",
         "--ip-families=IPv6",
         "--pod-rules=/dev/null",
     ],

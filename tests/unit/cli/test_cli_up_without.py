@@ -12,7 +12,7 @@ from sextant.cluster.settings import ClusterSettings
 
 def left_out(saved, flags):
     given = up.make_context("up", flags.split()).params
-    names = ("port", "kubelet_port", "node_name", "node_ip", "with_node", "only", "without", "added")
+    names = ("port", "kubelet_port", "node_name", "node_ip", "only", "without", "added")
     last = ClusterSettings(without=tuple(saved.split()))
     return " ".join(settings_for(last, **{name: given[name] for name in names}).without)
 
@@ -22,7 +22,6 @@ def left_out(saved, flags):
     [
         ("mesh", "--without node", "mesh node"),
         ("mesh metrics", "--without node --with metrics", "mesh node"),
-        ("mesh", "--no-node", "mesh node"),
         ("", "--without=", ""),
     ],
 )
@@ -41,6 +40,6 @@ def test_an_empty_value_names_the_flag_that_turns_systems_on():
 
 def test_a_joining_control_plane_also_leaves_out_what_its_cluster_does(tmp_path):
     bundle = Bundle(version=1, files={}, members=[], without=("mesh",), added=())
-    choices = {"with_node": None, "without": ("node",), "added": None}
+    choices = {"without": ("node",), "added": None}
     request = JoinRequest("192.0.2.1", 6443, token="", pins=(), name="n", address="192.0.2.2", choices=choices)
     assert _settings(Layout(tmp_path).create(), request, bundle).without == ("mesh", "node")

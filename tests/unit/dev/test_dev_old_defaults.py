@@ -67,5 +67,5 @@ def test_the_command_follows_the_local_cluster(tmp_path, monkeypatch, old):
     layout = Layout(tmp_path / ".cluster").create()
     save_settings(layout, ClusterSettings(defaults=OLD_DEFAULTS) if old else ClusterSettings())
     (tmp_path / "app.yaml").write_text(MANIFEST)
-    result = CliRunner().invoke(dev.dev, [str(tmp_path), "--local", "--data-dir", str(layout.root)])
+    result = CliRunner().invoke(dev.dev, [str(tmp_path), "--local-cluster", "--data-dir", str(layout.root)])
     assert f"old: {old}, instruments: {not old}" in result.output

@@ -46,7 +46,7 @@ def test_an_incomplete_plan_says_so_and_keeps_its_exit_code_and_verdict(run):
     assert run(report)[1].endswith("Plan: not fully checked. Not checked: scheduling.\n")
     code, output = run(report, "-o=json")
     document = orjson.loads(output)
-    assert (code, document["verdict"], document["outcome"], document["failures"]) == (0, "incomplete", "incomplete", [])
+    assert (code, document["outcome"], document["failures"]) == (0, "incomplete", [])
 
 
 @pytest.mark.parametrize("kind", OPTIONAL)

@@ -24,7 +24,6 @@ BY_PARAMETER: dict[tuple[str, str], Completer] = {
     ("plan", "namespaces"): resources.names_of("namespaces"),
     ("plan", "drain"): resources.names_of("nodes"),
     ("explain pod", "name"): resources.names_of("pods"),
-    ("whatif drain", "nodes"): resources.names_of("nodes"),
     ("whatif add-nodes", "like"): resources.names_of("nodes"),
     ("test lose-node", "name"): resources.names_of("nodes"),
     ("test restore-node", "name"): resources.names_of("nodes"),

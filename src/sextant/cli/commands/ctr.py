@@ -1,6 +1,5 @@
 """``sextant ctr``: list the container runtime's plug-ins."""
 
-import copy
 from pathlib import Path
 from typing import Any
 
@@ -75,11 +74,6 @@ def list_plugins(
             )
         )
     return exit_codes.OK
-
-
-_LONG_SPELLING = copy.copy(list_plugins)  # a released command of its own, which the help leaves out
-_LONG_SPELLING.hidden = True
-plugins.add_command(_LONG_SPELLING, "list")
 
 
 def _matches(plugin: dict[str, Any], text: str) -> bool:

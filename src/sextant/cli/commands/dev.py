@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sextant.cli._conventions.spellings import RespelledOption
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.registries import build_arg_option
 from sextant.cli.options import Connection, connection_options
@@ -138,8 +137,6 @@ class _RepeatableCommand(click.Command):
 @click.option(
     "--local-cluster",
     "local",
-    cls=RespelledOption,
-    unlisted=("--local",),
     is_flag=True,
     help="Use this machine's cluster, whatever the kubeconfig's context is.",
 )

@@ -80,24 +80,6 @@ def whatif() -> None:
     """
 
 
-@whatif.command("drain", cls=ResourceCommand, hidden=True)
-@click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
-@output_option()
-@config_option
-@connection_options
-def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None, output: str = "text") -> int:
-    """Show where the pods of these nodes would be rescheduled. 'sextant plan --drain' rehearses the whole drain.
-
-    \b
-    Examples:
-      sextant whatif drain node-3
-    """
-    from sextant.cli.kubectl import session
-    from sextant.cli.kubectl.scheduling_report import whatif_drain
-
-    return session.run(connection, lambda opened: whatif_drain(opened, nodes, config, output))
-
-
 @whatif.command("add-nodes", cls=ResourceCommand)
 @click.argument("count", type=click.IntRange(1, 10_000), metavar="N")
 @click.option("--like", default="", metavar="NODE", help="The node to use as a template. [default: the first by name]")

@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from sextant.cli._conventions.spellings import UnlistedOption
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.up import SYSTEM_LIST
 from sextant.cli.nodeaddress import checked_address, publish_option, source_address
@@ -44,7 +43,6 @@ from sextant.foundation.conntrack import local_addresses
 )
 @publish_option
 @click.option("--control-plane", is_flag=True, help="Also run a control plane and an etcd member; see 'up --ha'.")
-@click.option("--node/--no-node", "with_node", cls=UnlistedOption, default=None, help="--with or --without node.")
 @click.option("--with", "added", **SYSTEM_LIST, help="With --control-plane: start these optional systems as well.")
 @click.option("--without", **SYSTEM_LIST, help="With --control-plane: do not start these systems, such as node.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")

@@ -14,7 +14,6 @@ from sextant.cli._conventions.no_cluster import require_kubeconfig
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli._linux_only import require_linux
 from sextant.cli.commands.console import run_console
-from sextant.cli.durations import Duration
 from sextant.cli.nodeaddress import checked_range
 from sextant.cli.runoptions import (
     address_option,
@@ -34,8 +33,8 @@ from sextant.cluster.settings import (
 )
 from sextant.cluster.systems import NODE_LISTENERS, SEPARATE_LISTENERS_VARIABLE
 
-DUPLICATES = frozenset({"store", "metrics", "telemetry", "etcdctl", "promtool"})
-"""The help leaves these out. It shows 'run etcd', 'run prometheus', 'run otelcol', 'store' and 'promtool' for them."""
+DUPLICATES = frozenset({"etcdctl", "promtool"})
+"""The help leaves these out. Links with the originals' names use them, and people use 'store' and 'promtool'."""
 
 store_option = click.option(
     "--store",
@@ -122,79 +121,6 @@ def run() -> None:
     system = click.get_current_context().invoked_subcommand
     if system in ("runtime", "containerd", "node", NODE_LISTENERS):
         require_linux(f"'sextant run {system}'")
-
-
-@run.command()
-@click.option("--listen", default="127.0.0.1:2379", show_default=True, metavar="HOST:PORT", help="The listen address.")
-@click.option("--cert-file", default="", metavar="FILE", help="Serve TLS with this certificate.")
-@click.option("--key-file", default="", metavar="FILE", help="The certificate's key.")
-@click.option("--trusted-ca-file", default="", metavar="FILE", help="Require client certificates signed by this CA.")
-@click.option(
-    "--quota-backend-bytes",
-    type=click.IntRange(min=1),
-    default=2 << 30,
-    show_default=True,
-    metavar="BYTES",
-    help="The storage quota. Exceeding it raises the alarm NOSPACE, which refuses puts and new leases.",
-)
-@click.option(
-    "--keep-history",
-    type=Duration(),
-    default=0.0,
-    metavar="DURATION",
-    help="Compact automatically, retaining this much history, such as 30m. [default: no auto-compaction]",
-)
-@click.option(
-    "--keep-revisions",
-    type=click.IntRange(min=0),
-    default=0,
-    metavar="NUMBER",
-    help="Compact automatically, retaining at least this many revisions.",
-)
-@data_dir_option
-@log_format_option
-@log_level_option
-def store(
-    listen: str,
-    cert_file: str,
-    key_file: str,
-    trusted_ca_file: str,
-    quota_backend_bytes: int,
-    keep_history: float,
-    keep_revisions: int,
-    data_dir: Path,
-    log_format: str,
-    log_level: str,
-) -> int:
-    """Run the etcd-compatible store, with gRPC and JSON on one port. Its files go directly into --data-dir.
-
-    \b
-    Examples:
-      sextant run store --listen 127.0.0.1:2379 --data-dir ./store
-      ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 put greeting hello
-    """
-    from sextant.cluster.serve import serve
-    from sextant.store.factory import StoreServerConfig
-
-    if bool(cert_file) != bool(key_file):
-        raise click.UsageError("--cert-file and --key-file belong together")
-    if trusted_ca_file and not cert_file:
-        raise click.UsageError("--trusted-ca-file needs --cert-file and --key-file: without TLS, no client is checked")
-    if keep_history and keep_revisions:
-        raise click.UsageError("--keep-history and --keep-revisions exclude each other")
-    _host_port(listen)
-    data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-    config = StoreServerConfig(
-        directory=data_dir.absolute(),
-        listen=(f"{'https' if cert_file else 'http'}://{listen}",),
-        cert_file=cert_file,
-        key_file=key_file,
-        client_ca_file=trusted_ca_file,
-        quota_bytes=quota_backend_bytes,
-        compact_after_seconds=keep_history,
-        compact_after_revisions=keep_revisions,
-    )
-    return serve([lambda: {"store-server": config}], log_format=log_format, level=log_level)
 
 
 @run.command("etcd-member")

@@ -11,7 +11,6 @@ import click
 from click.core import ParameterSource
 
 from sextant.cli._conventions.groups import Group
-from sextant.cli._conventions.spellings import RespelledOption
 from sextant.cli._kubernetes_version import kubernetes_version_option
 from sextant.cli._local_programs import local_exec_option, local_option, with_programs
 from sextant.cli._real_containers import (
@@ -55,8 +54,6 @@ class _CommandOrVerb(Group):
 @click.option(
     "--builtin-controllers",
     "controllers",
-    cls=RespelledOption,
-    unlisted=("--controllers",),
     default="*",
     metavar="NAME,...",
     help="Built-in controllers to run: '*' for all, '*,-NAME' for all but one.",

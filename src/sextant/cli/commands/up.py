@@ -8,7 +8,6 @@ import click
 import msgspec
 
 from sextant.api._versions.release import NEWEST
-from sextant.cli._conventions.spellings import UnlistedOption
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli._kubernetes_version import kubernetes_version_option
 from sextant.cli._linux_only import is_linux, way_to_linux
@@ -128,7 +127,6 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     help="Keep the state in an etcd member on this machine, so that more control planes can join. Converts a "
     "cluster that has the embedded store, also a running one.",
 )
-@click.option("--node/--no-node", "with_node", cls=UnlistedOption, default=None, help="--with or --without node.")
 @click.option(
     "--nodes",
     type=click.IntRange(1, MAX_NODES),
@@ -384,7 +382,6 @@ def settings_for(
     kubelet_port: int | None,
     node_name: str | None,
     node_ip: str | None,
-    with_node: bool | None,
     only: tuple[str, ...] | None,
     without: tuple[str, ...] | None,
     added: tuple[str, ...] | None = None,
@@ -426,8 +423,6 @@ def settings_for(
     left_out -= set(added or ())
     optional = {system.name for system in systems() if system.is_optional}
     changes["added"] = tuple(sorted(optional & {*last.added, *(added or ()), *(only or ())} - left_out))
-    if with_node is not None:
-        left_out = left_out - {NODE} if with_node else left_out | {NODE}
     is_node = NODE not in left_out and can_run_node()
     return msgspec.structs.replace(last, **changes, without=tuple(sorted(left_out)), displaced=(), node=is_node)
 

@@ -6,7 +6,6 @@ from typing import Any
 import click
 
 from sextant.cli._conventions.formats import output_option
-from sextant.cli._conventions.spellings import RespelledOption
 from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 _HOST_AND_PORT = re.compile(r"[\w.-]+:\d+(/|$)")
@@ -22,8 +21,6 @@ _HOST_AND_PORT = re.compile(r"[\w.-]+:\d+(/|$)")
 @click.option(
     "--jaeger",
     "traces",
-    cls=RespelledOption,
-    unlisted=("--traces",),
     default="",
     metavar="URL",
     help="Read traces from this Jaeger query API.  [default: the local cluster's]",

@@ -69,11 +69,6 @@ def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:
     return format_table(["NODE", "FITS", "SCORE", *plugins, "WHY NOT"], rows)
 
 
-async def whatif_drain(session: Session, names: Sequence[str], config: Path | None, output: str = "text") -> int:
-    async with _picture(session, config) as picture:
-        return _tell(await whatif.drain(picture, names), "no pod would have to move", output)
-
-
 async def whatif_add_nodes(session: Session, count: int, like: str, config: Path | None, output: str = "text") -> int:
     async with _picture(session, config) as picture:
         return _tell(await whatif.add_nodes(picture, count, like), "no pod waits for a node", output)

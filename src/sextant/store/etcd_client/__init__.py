@@ -1,4 +1,4 @@
-"""An asyncio client for etcd's v3 API. It works with a real etcd cluster and with ``sextant run store``.
+"""An asyncio client for etcd's v3 API. It works with a real etcd cluster and with ``sextant run etcd``.
 
 ::
 

@@ -1,4 +1,4 @@
-"""The Engine implementation for a remote store: an etcd cluster or ``sextant run store``."""
+"""The Engine implementation for a remote store: an etcd cluster or ``sextant run etcd``."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -14,7 +14,6 @@ class StoreGroup(Group, LazyGroup):
 
     hides_settings = False
     package = "sextant.cli.commands.store"
-    unlisted = frozenset({"status"})
     sections: ClassVar[Sections] = {
         "Keys": {
             "get": ("keys:get", "Print keys and their values."),
@@ -35,7 +34,6 @@ class StoreGroup(Group, LazyGroup):
         },
         "Servers": {
             "endpoint": ("endpoints:endpoint", "Show the health, status and hashes of endpoints."),
-            "status": ("endpoints:status", "A shortcut for 'endpoint status'."),
             "member": ("members:member", "List and change the members of a cluster."),
             "move-leader": ("members:move_leader", "Transfer leadership to another member."),
             "alarm": ("maintenance:alarm", "List and clear alarms."),

@@ -1,1 +1,0 @@
-install/install_peers.sh

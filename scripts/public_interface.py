@@ -1,1 +1,0 @@
-check/public_interface.py
