@@ -1,8 +1,5 @@
 """Where the files of ``secret`` and ``projected`` volumes are kept: on a tmpfs each, as by the kubelet.
 
-Earlier releases wrote them to the disk. A running container does not see a mount on top of such a directory, and its
-token would expire. So a directory that has files stays in use until the pod gets a new sandbox.
-
 Before Linux 6.3 a tmpfs cannot be idmapped, so for a pod with a user namespace its files get the host's ids directly.
 """
 
@@ -13,7 +10,6 @@ from pathlib import Path
 from sextant.foundation import _presence
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.privileges import is_in_user_namespace
-from sextant.node.volumes.atomic_writer import DATA_LINK
 from sextant.node.volumes.layout import PodLayout, api_plugin
 from sextant.node.volumes.mounter import run_mount
 
@@ -38,8 +34,8 @@ def needs_host_ids(pod: JSONMapping) -> bool:
 
 
 def mount_tmpfs(directory: Path) -> None:
-    """Mount a tmpfs at a volume's directory, unless it has one or is in use. Raises ``MountError``."""
-    if directory.is_mount() or (directory / DATA_LINK).is_symlink():
+    """Mount a tmpfs at a volume's directory, unless it has one. Raises ``MountError``."""
+    if directory.is_mount():
         return
     directory.mkdir(parents=True, exist_ok=True, mode=0o755)
     options = "mode=0755"
