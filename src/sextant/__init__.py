@@ -3,8 +3,4 @@
 Importing this package costs nothing: no third-party module is loaded until a system is used.
 """
 
-from sextant import compat
-
 __version__ = "0.5.0"
-
-compat.install()

@@ -12,11 +12,11 @@ import pytest
 from sextant.addons.inference.errors import InferenceError
 from sextant.addons.inference.kserve.archives import unpack
 from sextant.addons.inference.kserve.kind import InferenceService, Predictor
+from sextant.addons.inference.kserve.storage import Storage
 from sextant.client.controller.custom import definition_of
 from sextant.client.controller.operator import install_definitions
 from sextant.client.resources import CORE_EVENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.cluster.confinement.objects import model_paths
-from sextant.compat.inference import load_model
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
@@ -27,6 +27,10 @@ from tests.support.waits import becomes
 
 SERVICES = definition_of(InferenceService).resource
 OPTIONS = ClusterOptions(controllers=(), scheduler=False, listen=True)
+
+
+async def load_model(uri, client=None):
+    return (await Storage(client, "default", "", None, None).load(uri)).model
 
 
 async def settle(client, uri, ready="True", **more):
@@ -161,10 +165,10 @@ async def test_a_claim_gives_its_own_files_only(tmp_path):
     async with Cluster(OPTIONS) as cluster:
         client = cluster.client()
         await bind_claim(client, {"hostPath": {"path": str(tmp_path / "volume")}})
-        assert list((await load_model("pvc://c/m", client, "default", "")).inputs) == ["x"]
+        assert list((await load_model("pvc://c/m", client)).inputs) == ["x"]
         for path in ("link.onnx", "../secret.onnx"):
             with pytest.raises(InferenceError, match="leads out of its volume"):
-                await load_model(f"pvc://c/{path}", client, "default", "")
+                await load_model(f"pvc://c/{path}", client)
 
 
 @pytest.mark.parametrize("form", ["folder", "zip", "gztar"])
@@ -176,7 +180,7 @@ async def test_a_repository_of_one_model_is_a_model(tmp_path, form):
         if form == "folder"
         else shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "models")
     )
-    assert list((await load_model(uri, None, "default", "")).inputs) == ["x"]
+    assert list((await load_model(uri)).inputs) == ["x"]
 
 
 @pytest.mark.parametrize(("name", "cause"), [("../m", "leads out"), ("m", "more than 9 bytes")])
@@ -200,10 +204,10 @@ async def test_a_public_bucket(monkeypatch):
     async with running({"site": site}):
         monkeypatch.setenv("STORAGE_EMULATOR_HOST", f"http://127.0.0.1:{site.addresses[0][1]}")
         for path in ("a", "a/m/", "a/m/2/model.onnx"):
-            assert list((await load_model(f"gs://models/{path}", None, "default", "")).inputs) == ["x"]
+            assert list((await load_model(f"gs://models/{path}")).inputs) == ["x"]
         for path, cause in {"c": "leads out", "d": "no model found"}.items():
             with pytest.raises(InferenceError, match=cause):
-                await load_model(f"gs://models/{path}", None, "default", "")
+                await load_model(f"gs://models/{path}")
 
 
 async def test_a_model_is_withdrawn_also_when_another_has_removed_the_finalizer(tmp_path):

@@ -10,8 +10,6 @@ import pytest
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
-from sextant.compat._otlp_metrics import page_points, points, write_histograms
-from sextant.compat._otlp_metrics.exporters import _native
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.remote.otlp import handler, translator
 from sextant.prometheus._otlp.protobuf_page import encode_value
@@ -23,6 +21,7 @@ from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
 from sextant.wire._otlp_compat.conform import with_valid_text
+from tests.support.oracles import page_points, points
 from tests.support.otlp_fuzz import Requests, damaged, has_wrong_type, varint
 
 MANY = range(3, int(os.environ.get("SEXTANT_FUZZ_SEEDS", "200")))
@@ -131,8 +130,8 @@ def test_buckets_are_those_of_the_decoded_points(seeds):
             if kind in {"gauge", "sum"} or not -4 <= ours.scale < 99 or not ours.has_value:
                 continue
             if kind == "exponential_histogram" and not ours.is_stale:
-                expected = write_histograms.exponential(theirs, is_stale=False)
-                assert _native(encode_histogram(ours)) == expected, seed
+                expected = points.native_histogram(theirs)
+                assert points.decoded_histogram(encode_histogram(ours)) == expected, seed
             shown = kind.removeprefix("exponential_")
             metric = MESSAGES["Metric"]()
             page_points.write_point(metric, getattr(page_points, shown.upper()), kind, theirs)

@@ -35,7 +35,6 @@ WORDS = {
     "cluster/snapshots": "ownership snapshots",
     "cluster/supervision": "backups missing_disks site upgrade",
     "cluster/upgrade": "ownership upgrade",
-    "compat": "released",
     "controllers": "autoscaling workloads",
     "dev": "build_secrets compose docker_link publish",
     "foundation/_platform": "like_macos windows",

@@ -14,12 +14,14 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from io import BytesIO
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
 
 from google.protobuf.proto import serialize_length_prefixed
 
 from sextant.foundation.clock import SystemClock
+from sextant.metrics.remote.otlp.translator import Translator
 from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.testing.ports import free_port
 from tests.support.clusters import until
@@ -159,3 +161,9 @@ def _native(age: int, n: int) -> dict[str, Any]:
     positive = {"positive_span": [{"offset": n - 1, "length": 3}], "positive_delta": [age + 1, 3 * age, -2 * age]}
     negative = {"negative_span": [{"offset": 1, "length": 1}], "negative_delta": [age]}
     return {"histogram": {"schema": n % 3, **counts, **positive, **negative}}
+
+
+def translate(request, settings):
+    """Translate an OTLP request as the metrics server does, into ``samples``, ``metadata`` and ``problems``."""
+    batch, problems = Translator(settings).columns(request.SerializeToString())
+    return SimpleNamespace(samples=batch.decoded(), metadata=dict(batch.metadata), problems=problems)

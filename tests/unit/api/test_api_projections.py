@@ -2,8 +2,8 @@
 
 import pytest
 
+from sextant.api.strategies.volumes import check_volumes
 from sextant.apimachinery.field import Path
-from sextant.compat.apiserver import check_volume_source
 
 VALID = {
     "podCertificate": {"signerName": "example.com/a", "keyType": "ED25519", "keyPath": "key"},
@@ -31,5 +31,5 @@ VALID = {
 )
 def test_one_mistake_is_one_error(kind, change, said):
     sources = [{name: source | change if name == kind else source} for name, source in VALID.items()]
-    (error,) = check_volume_source("projected", {"sources": sources}, Path("projected"))
+    (error,), _ = check_volumes({"volumes": [{"name": "v", "projected": {"sources": sources}}]}, Path("spec"))
     assert said in str(error)

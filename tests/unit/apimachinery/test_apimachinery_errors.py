@@ -5,7 +5,6 @@ import pytest
 from sextant.apimachinery import field, status
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.gvk import GroupKind, GroupResource
-from sextant.compat.apiserver import too_few
 
 DEPLOYMENTS = GroupResource("apps", "deployments")
 PODS = GroupResource("", "pods")
@@ -27,7 +26,6 @@ PODS = GroupResource("", "pods")
         (field.too_long("s", "xx", 1), "s: Too long: may not be more than 1 byte"),
         (field.too_many("l", 3, 2), "l: Too many: 3: must have at most 2 items"),
         (field.too_many("l", -1, 1), "l: Too many: must have at most 1 item"),
-        (too_few("l", 0, 1), "l: Too few: 0: must have at least 1 item"),
         (field.immutable("spec.sel", "y"), 'spec.sel: Invalid value: "y": field is immutable'),
         (field.internal("x", "boom"), "x: Internal error: boom"),
     ],

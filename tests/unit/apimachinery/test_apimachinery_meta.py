@@ -7,7 +7,6 @@ import pytest
 from sextant.apimachinery import meta, names
 from sextant.apimachinery.gvk import GroupKind, GroupResource, GroupVersionKind, parse_api_version, version_priority_key
 from sextant.apimachinery.table import TableColumn, build_table, human_duration, table_row
-from sextant.compat.apiserver import GroupVersionResource, short_human_duration
 
 POD = {
     "metadata": {
@@ -60,7 +59,6 @@ def test_api_versions_split_and_join():
     with pytest.raises(ValueError, match="unexpected GroupVersion string"):
         parse_api_version("a/b/c")
     assert GroupVersionKind("apps", "v1", "Deployment").api_version == "apps/v1"
-    assert GroupVersionResource("", "v1", "pods").api_version == "v1"
     assert str(GroupResource("apps", "deployments")) == "deployments.apps"
     assert str(GroupKind("", "Pod")) == "Pod"
 
@@ -103,16 +101,6 @@ def test_generated_names_fit_a_label_and_use_the_safe_alphabet():
 )
 def test_ages_are_printed_as_kubectl_does(seconds, text):
     assert human_duration(seconds) == text
-
-
-def test_short_ages_have_one_unit():
-    assert [short_human_duration(value) for value in (5, 61, 7200, 90000, 400 * 86400)] == [
-        "5s",
-        "1m",
-        "2h",
-        "1d",
-        "1y",
-    ]
 
 
 def test_tables_carry_columns_only_when_asked():

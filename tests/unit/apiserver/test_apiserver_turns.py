@@ -2,33 +2,6 @@
 
 import pytest
 
-from sextant.compat._cooperative import TURN_SECONDS, TimeSlice
-
-
-class SteppingClock:
-    """Each look at it is a step later."""
-
-    def __init__(self, step):
-        self._step, self._time, self.sleeps = step, 0.0, 0
-
-    def now(self):
-        return self._time
-
-    def monotonic(self):
-        self._time += self._step
-        return self._time
-
-    async def sleep(self, _seconds):
-        self.sleeps += 1
-
-
-async def test_long_work_gives_others_a_turn():
-    clock = SteppingClock(TURN_SECONDS / 4)
-    turns = TimeSlice(clock)
-    for _ in range(100):
-        await turns.next()
-    assert 15 <= clock.sleeps <= 25
-
 
 @pytest.mark.slow
 async def test_a_table_of_many_rows_is_whole(api):

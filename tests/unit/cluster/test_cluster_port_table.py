@@ -486,7 +486,6 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         "mesh/inject": "ports in pods",
         "node/_flows/connections.py": "the bound of a range",
         "node/net/_docker_resolver.py": "a port in pods",
-        "compat": "old programs' defaults",
         "api/pod_ports.py": "ports in pods",
         "client/controller": "operators' own ports",
         "_project": "ports in containers",

@@ -41,7 +41,6 @@ from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.nodeconfig import own_cgroup
 from sextant.cluster.wiring.validity import certificates, validity_problem
-from sextant.compat.cluster import written_since
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.config import read_mapping
@@ -359,8 +358,6 @@ def test_files_may_shrink_and_vanish_during_a_backup(tmp_path):
         add_changing(tar, volume, "v", disturb)
     with tarfile.open(tmp_path / "backup.tar") as tar:
         assert (tar.getnames(), tar.extractfile("v/shrinks").read()) == (["v", "v/shrinks", "v/link"], b"1\0\0")
-    changed = volume.stat().st_ctime_ns
-    assert [written_since(volume.parent, moment) for moment in (changed, changed + 10**12)] == [["pvc-1"], []]
 
 
 async def back_up_if_due(layout, schedule, hours=0):

@@ -20,7 +20,6 @@ from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule
 from sextant.cluster.supervision.startup import parts_of
 from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec
-from sextant.compat.cluster import written_since
 from sextant.foundation import scratch
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
@@ -211,7 +210,6 @@ def test_a_volume_of_any_depth_is_archived(tmp_path):
         with tarfile.open(tmp_path / "backup.tar", "w") as tar:
             add_changing(tar, volume, "v", None)
             assert tar.getnames()[-1] == "v" + "/d" * 1100
-        assert written_since(volume.parent, volume.stat().st_ctime_ns + 10**12) == []
     finally:
         remove_tree(volume)
 

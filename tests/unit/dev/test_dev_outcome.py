@@ -19,7 +19,6 @@ from sextant._project.sources.project import BuildKind, Source
 from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.cluster.images import NodeImageStore, NoNodeError
 from sextant.cluster.layout import Layout
-from sextant.compat._dev_hints import hidden_modules_hints
 from sextant.dev._pipeline.pipeline import Pipeline
 from sextant.images.building.steps import BuildError
 
@@ -222,28 +221,3 @@ async def test_a_missing_image_gets_the_command_that_builds_it(tmp_path):
     project = await read_project(DevOptions(tmp_path, "shop"), "default")
     [hint] = missing_image_hints(Release(project, {}, {}, pulled_configs={"postgres": {}}), Mock(layout=None))
     assert hint.endswith(f"image build --load -t my-app {tmp_path}")
-
-
-@pytest.mark.parametrize(
-    ("volumes", "log", "is_named"),
-    [
-        ("'.:/app'", "Error: Cannot find module 'express'", True),
-        ("'.:/app'", "sh: 1: nodemon: not found", True),
-        ("'.:/app'", "Error: connect ECONNREFUSED", False),
-        ("'.:/app', /app/node_modules", "Error: Cannot find module 'express'", False),
-        ("'./src:/app/src'", "Error: Cannot find module 'express'", False),
-    ],
-)
-async def test_a_bind_mount_that_hides_node_modules_is_named(tmp_path, volumes, log, is_named):
-    (tmp_path / "compose.yaml").write_text(f"services: {{web: {{build: ., volumes: [{volumes}]}}}}")
-    (tmp_path / "Dockerfile").write_text("FROM node")
-    (tmp_path / "package.json").write_text("{}")
-    release = Release(await read_project(DevOptions(tmp_path, "shop"), "default"), {}, {})
-    release.failures["deployment/web"] = log
-    hint = (
-        f"the bind mount of {tmp_path} at /app hides any node_modules that the image has there: "
-        "add '/app/node_modules' to the volumes of web to keep them"
-    )
-    assert list(hidden_modules_hints(release)) == [hint] * is_named
-    (tmp_path / "node_modules/left-pad").mkdir(parents=True)
-    assert list(hidden_modules_hints(release)) == []

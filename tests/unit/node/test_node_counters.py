@@ -2,7 +2,6 @@
 
 import pytest
 
-from sextant.compat import counters
 from sextant.foundation.cgroups import CgroupTree
 from sextant.node.usage.cadvisor import container_metrics
 from sextant.node.usage.stats import read_node_usage
@@ -18,23 +17,6 @@ V2 = {
     "c/memory.swap.current": "2\n",
     "c/io.stat": "999:0 rbytes=3 wbytes=4 rios=5 wios=6 dbytes=0\n999:1 \n",
 }
-
-
-@pytest.mark.parametrize("files", [V1, V2])
-def test_the_readers_of_earlier_releases(tmp_path, files):
-    for name, text in files.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(text)
-    tree = CgroupTree(tmp_path)
-    assert {one.metric: one.value for one in (*counters.memory(tree, "/c"), *counters.block_io(tree, "/c"))} == {
-        "container_memory_cache": 1,
-        "container_memory_swap": 2,
-        "container_fs_reads_bytes_total": 3,
-        "container_fs_writes_bytes_total": 4,
-        "container_fs_reads_total": 5,
-        "container_fs_writes_total": 6,
-    }
-    assert list(counters.block_io(tree, "/gone")) == []
 
 
 GROUP = "kubepods/besteffort/podu/c1"

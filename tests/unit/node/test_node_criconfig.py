@@ -7,7 +7,6 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.compat.node import credentials_for
 from sextant.foundation.cgroups import UNLIMITED
 from sextant.node.cleanup.imagegc import ImageRecord, to_remove
 from sextant.node.cri import CRIError
@@ -30,6 +29,10 @@ from sextant.node.pod.resources import pod_amounts
 
 DNS = DNSSettings("10.96.0.10", "cluster.local", ("8.8.8.8",), ("example.com",))
 GIB = 1 << 30
+
+
+def credentials_for(image, secrets):
+    return next(iter(every_credential(image, secrets)), None)
 
 
 def pod(*containers: dict[str, Any], quality: str = "BestEffort", **spec: Any) -> dict[str, Any]:

@@ -9,11 +9,14 @@ from dns.message import from_wire, make_query
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.compat.node import parse_answers
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.node.dns import message as dns
 from sextant.node.dns.server import DNSServer
 from sextant.node.dns.zone import Zone, build_zone
+
+
+def parse_answers(reply):
+    return [record for record in dns.parse_reply(reply).records if record.type in (dns.A, dns.AAAA, dns.CNAME)]
 
 
 def ask(name: str, kind: int, *, edns: int = 0) -> bytes:

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.compat.node import read_unsafe_sysctls
 from sextant.cri.sysctls import path_of
 from sextant.foundation.config import ConfigError
+from sextant.node.kubeletconfig import read_kubelet_configuration
 from sextant.node.pod.admission import forbidden_sysctl
 from sextant.node.pod.criconfig import linux_resources, mount
 from sextant.node.pod.environment import EnvironmentSourceError, resource_value
@@ -21,7 +21,7 @@ from sextant.testing.fake_cri import CallError
 def test_unsafe_sysctls_need_the_nodes_consent(tmp_path: Path) -> None:
     def is_allowed(name: str) -> bool:
         pod = {"spec": {"securityContext": {"sysctls": [{"name": name}]}}}
-        return forbidden_sysctl(pod, read_unsafe_sysctls(file)) is None
+        return forbidden_sysctl(pod, read_kubelet_configuration(file).allowed_unsafe_sysctls) is None
 
     file = tmp_path / "kubelet.yaml"
     names = ("kernel/shm_rmid_forced", "net.core.somaxconn", "kernel.msgmax")
@@ -30,7 +30,7 @@ def test_unsafe_sysctls_need_the_nodes_consent(tmp_path: Path) -> None:
     assert list(map(is_allowed, names)) == [True, True, False]
     file.write_text("seccompDefault: true")
     with pytest.raises(ConfigError, match="not supported: seccompDefault"):
-        read_unsafe_sysctls(file)
+        read_kubelet_configuration(file)
     assert path_of("net.conf.eth0/1.x") == path_of("net/conf/eth0.1/x") == "net/conf/eth0.1/x"
 
 

@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.compat.node import is_disk_full
 from sextant.foundation.clock import VirtualClock
 from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cleanup.localstorage import disk_usage, excess
@@ -79,11 +78,6 @@ async def test_a_full_volume_evicts_its_pod(world: World) -> None:
     await world.until_told("greedy", "Evicted", text)
     assert world.running("other")
     assert not world.running("main")
-
-
-def test_a_large_disk_is_not_full_while_gigabytes_are_free():
-    sizes = [(24, 250), (4, 250), (3, 20), (1, 20)]
-    assert [is_disk_full(free << 30, total << 30) for free, total in sizes] == [False, True, False, True]
 
 
 @pytest.mark.parametrize(("free", "removed"), [(24, 0), (9, 1)])

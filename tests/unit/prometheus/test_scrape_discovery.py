@@ -7,7 +7,6 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.compat.metrics import parse_answer, question
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import load
@@ -20,7 +19,7 @@ from sextant.prometheus.discovery.catalog import (
 )
 from sextant.prometheus.discovery.dns import DnsDiscoverer
 from sextant.prometheus.discovery.dns_client import ResolutionError, ResolverSettings, resolve
-from sextant.prometheus.discovery.dns_messages import MessageError, Record
+from sextant.prometheus.discovery.dns_messages import Record
 from sextant.prometheus.discovery.file import FileDiscoverer
 from sextant.prometheus.discovery.http import HttpDiscoverer
 from sextant.prometheus.discovery.settings import DnsDiscovery, FileDiscovery, HttpDiscovery
@@ -169,17 +168,6 @@ async def test_long_answers_come_by_a_stream_and_unknown_names_have_none(resolve
     assert await resolve("host", "A", resolver) == (Record("A", "10.0.0.1"), Record("A", "10.0.0.2"))
     with pytest.raises(ResolutionError, match="response code 2"):
         await resolve("broken.example.test.", "A", resolver)
-
-
-def test_dns_messages_in_wire_format() -> None:
-    reply = reply_to(question(7, "_web._tcp.example.test", "SRV"), by_stream=False)
-    assert parse_answer(reply, 7).records == (Record("SRV", "host.example.test.", 8080),)
-    for data, number in [(reply, 8), *((reply[:size], 7) for size in range(len(reply)))]:
-        with pytest.raises(MessageError):
-            parse_answer(data, number)
-    for name in ("", "a..b", "a" * 64):
-        with pytest.raises(MessageError, match="invalid domain name"):
-            question(7, name, "A")
 
 
 def test_the_settings_of_the_system_are_read(tmp_path: Path) -> None:

@@ -419,7 +419,7 @@ def test_the_store_brings_no_other_system_with_it():
     program = "import sys, sextant.store.factory; print([m for m in sys.modules if m.startswith('sextant.')])"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     packages = {name.split(".")[1] for name in eval(result.stdout)}
-    assert packages == {"store", "wire", "foundation", "compat"}
+    assert packages == {"store", "wire", "foundation"}
 
 
 async def test_web_pages_may_ask(call):

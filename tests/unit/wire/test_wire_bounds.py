@@ -9,7 +9,6 @@ import tracemalloc
 import pytest
 import zstandard
 
-from sextant.compat.protofields import field
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcServer, Reflection, Services, frame
@@ -24,6 +23,7 @@ from sextant.wire.http.outbound import STALL_BYTES, WriteBuffer
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits
 from tests.support.h2_text import Reader, frame_of
+from tests.support.protobuf_fields import field
 from tests.support.waits import until
 
 PLAIN = b"abc" * 10_000

@@ -7,7 +7,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.compat.protofields import BrokenMessageError, field, fields
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import (
     GrpcChannel,
@@ -24,6 +23,7 @@ from sextant.wire.grpc import (
 from sextant.wire.grpc.framing import MessageReader
 from sextant.wire.http.h2.stream import Stream
 from sextant.wire.http.server import TCPListener
+from tests.support.protobuf_fields import field, fields
 
 
 def descriptor() -> bytes:
@@ -224,15 +224,3 @@ def test_metadata():
     for name, value in [("a b", ""), ("grpc-foo", ""), ("", ""), ("a", "ä"), ("a", "b\n")]:
         with pytest.raises(ValueError, match="invalid"):
             framing.encode_metadata([(name, value)])
-
-
-@pytest.mark.parametrize("data", [b"\x08", b"\x0a\x05a", b"\x0b", b"\xff" * 11, b"\x0d\0"])
-def test_broken_protobuf(data):
-    with pytest.raises(BrokenMessageError):
-        list(fields(data))
-
-
-@pytest.mark.slow
-@given(st.lists(st.tuples(st.integers(1, 5000), st.integers(0, 2**63) | st.binary(max_size=200)), max_size=10))
-def test_protobuf_fields(pairs):
-    assert list(fields(b"".join(field(number, value) for number, value in pairs))) == pairs

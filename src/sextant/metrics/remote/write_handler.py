@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -13,21 +13,15 @@ from google.protobuf.message import DecodeError
 
 from sextant.foundation.clock import Clock
 from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
-from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request, shown
+from sextant.metrics.model.storage import Refusal
+from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request
 from sextant.metrics.remote.compression import LARGEST_BODY, BodyError, unpack
-from sextant.metrics.tsdb.core.histogram_validation import is_valid
 from sextant.prometheus._columns.columns import (
     ExemplarColumns,
-    packed_exemplar,
 )
 from sextant.prometheus._columns.errors import ExpansionError
-from sextant.prometheus._columns.keys import encode_key
 from sextant.prometheus._columns.packed import exemplar_time
 from sextant.prometheus._columns.write_decoder import MAX_PROBLEMS
-from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.model.labels import Labels
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
 AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
@@ -41,21 +35,6 @@ _MESSAGE_TYPES: Final = ("prometheus.WriteRequest", "io.prometheus.write.v2.Requ
 _MEDIA_TYPE: Final = "application/x-protobuf"
 _V1_NAME: Final = "prometheus.WriteRequest"
 _V2_NAME: Final = "io.prometheus.write.v2.Request"
-
-
-@dataclass(slots=True)
-class DecodedRequest:
-    """The decoded samples of one request, and its validation errors."""
-
-    samples: list[Sample] = field(default_factory=list)
-    exemplars: dict[Labels, list[Exemplar]] = field(default_factory=dict)
-    """Exemplars by series, including series without samples in this request."""
-    metadata: dict[str, Metadata] = field(default_factory=dict)
-    problems: list[str] = field(default_factory=list)
-    keyed: KeyedSamples | None = None
-    """Samples as columns, which is much the faster form. They come before ``samples``."""
-    dropped: set[str] = field(default_factory=set)
-    """Sentences on what was accepted but not kept. ``WriteReceiver.store`` adds its own."""
 
 
 class WriteReceiver:
@@ -94,16 +73,14 @@ class WriteReceiver:
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
         except (BodyError, DecodeError, UnicodeDecodeError) as error:
             return _refusal(400, str(error))
-        return self._store(received, set(), tells_counts=is_second)
+        return self.store(received, set(), tells_counts=is_second)
 
-    def store(self, received: DecodedRequest, *, tells_counts: bool) -> Response:
-        """Store the samples of a decoded remote-write request, and build the HTTP response.
+    def store(self, received: ReceivedBatch, dropped: set[str], *, tells_counts: bool) -> Response:
+        """Store the samples of a decoded request, and build the HTTP response.
 
-        ``tells_counts`` adds the remote write 2.0 headers that count the written data.
+        ``dropped`` gets a sentence on what was accepted but not kept. ``tells_counts`` adds the remote write 2.0
+        headers that count the written data.
         """
-        return self._store(_as_columns(received), received.dropped, tells_counts=tells_counts)
-
-    def _store(self, received: ReceivedBatch, dropped: set[str], *, tells_counts: bool) -> Response:
         received = _without_future(received, int(self._clock.now() * 1000) + AHEAD_MILLISECONDS)
         samples = self._with_waiting(received.samples, received.lone_exemplars)
         try:
@@ -144,24 +121,6 @@ class WriteReceiver:
         for key in lone.keys() & waiting.keys():
             del waiting[key][:-MAX_EACH]
         return replace(samples, exemplars=ExemplarColumns.joined([attached, samples.exemplars]))
-
-
-def _as_columns(received: DecodedRequest) -> ReceivedBatch:
-    keyed = received.keyed or KeyedSamples.of([])
-    metadata = {**keyed.metadata, **received.metadata}
-    problems = list(received.problems)
-    if received.samples:
-        samples = keyed.decoded()
-        for sample in received.samples:
-            if isinstance(sample.value, Histogram) and not is_valid(sample.value):
-                problems.append(f"{Refusal.HISTOGRAM} for series {shown(sample.labels)}")
-            else:
-                samples.append(sample)
-        keyed = KeyedSamples.of(samples)
-    lone = {encode_key(labels): list(map(packed_exemplar, own)) for labels, own in received.exemplars.items()}
-    is_histogram = np.zeros(len(keyed.keys), np.bool_)
-    is_histogram[keyed.histograms.places] = True
-    return ReceivedBatch(replace(keyed, metadata=metadata), is_histogram, lone, problems, len(problems))
 
 
 def _without_future(received: ReceivedBatch, latest: int) -> ReceivedBatch:

@@ -15,11 +15,12 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.otlp.handler import OtlpReceiver, from_json
-from sextant.metrics.remote.otlp.translator import MAX_INFOS, Translator, translate
+from sextant.metrics.remote.otlp.translator import MAX_INFOS, Translator
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 from sextant.prometheus.model.labels import labels_of
 from sextant.wire.http.messages import Headers, Peer, Request, Response
+from tests.support.metrics_servers import translate
 
 NOW = 1_700_000_000_000
 PROTOBUF = "application/x-protobuf"

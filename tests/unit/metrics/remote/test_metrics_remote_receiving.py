@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.compat._sample_objects import read_v1, read_v2
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
+from sextant.metrics.remote._requests.decoding import decode_request
 from sextant.metrics.remote.compression import pack
 from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.prometheus.model.batch import Exemplar
@@ -109,14 +109,9 @@ async def test_exemplars_that_came_alone_go_with_the_next_sample(is_second: bool
     receiver = WriteReceiver(Kept(), SystemClock())
     for content in ({"exemplars": [{"value": 3.0, "timestamp": NOW}]}, {"samples": [{"value": 1.0, "timestamp": NOW}]}):
         if is_second:
-            received = read_v2(
-                V2["Request"](
-                    symbols=["", "__name__", "x"], timeseries=[{"labels_refs": [1, 2], **content}]
-                ).SerializeToString()
-            )
+            request = V2["Request"](symbols=["", "__name__", "x"], timeseries=[{"labels_refs": [1, 2], **content}])
         else:
-            received = read_v1(
-                V1["WriteRequest"](timeseries=[{"labels": [label("__name__", "x")], **content}]).SerializeToString()
-            )
-        assert receiver.store(received, tells_counts=is_second).status == 204
+            request = V1["WriteRequest"](timeseries=[{"labels": [label("__name__", "x")], **content}])
+        received = decode_request(request.SerializeToString(), is_second=is_second)
+        assert receiver.store(received, set(), tells_counts=is_second).status == 204
     assert [sample.exemplars for sample in taken] == [(Exemplar((), 3.0, NOW),)]

@@ -10,7 +10,6 @@ import tracemalloc
 import numpy as np
 import pytest
 
-from sextant.compat.metrics import padded, read_index
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.crc32c import checksum
 from sextant.foundation.lifecycle import StandaloneHost
@@ -29,7 +28,9 @@ from sextant.metrics.tsdb.prometheus.blockfiles import read_block
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
 from sextant.metrics.tsdb.prometheus.headchunks import read_head_chunks
+from sextant.metrics.tsdb.prometheus.indexfile import IndexReader
 from sextant.metrics.tsdb.prometheus.migration import ASIDE, read_heads
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING
 from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
 from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
 from sextant.metrics.tsdb.readonly import ReadOnlyStorage
@@ -39,6 +40,10 @@ from sextant.prometheus.model.labels import labels_of
 from tests.support.waits import until
 
 from .samples import START, layout, named, samples
+
+
+def padded(data):
+    return np.frombuffer(bytes(data) + bytes(PADDING), np.uint8)
 
 
 def test_chunks_of_floats_are_exact():
@@ -433,7 +438,7 @@ async def test_a_block_without_an_index_is_named(open_storage, tmp_path):
 def test_no_damaged_byte_of_a_block_changes_its_samples_unnoticed(tmp_path):
     series = layout("a", "b", "c")
     block = write_block(tmp_path, series)
-    refs = [one.ref for one in read_index(block / "index")]
+    refs = [ref for ref, _, _ in IndexReader(block / "index").scan()]
     stone = encode_uvarint(refs[0]) + encode_varint(START) + encode_varint(START)
     (block / "tombstones").write_bytes(b"\x01\x30\xba\x30\x01" + stone + checksum(stone).to_bytes(4, "big"))
 

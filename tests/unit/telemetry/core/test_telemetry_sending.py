@@ -10,11 +10,10 @@ from typing import Any
 
 import pytest
 
-from sextant.compat.telemetry import SendingConfig
 from sextant.foundation.clock import Clock, SystemClock, VirtualClock
 from sextant.foundation.component import Host
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Duration, Payload, Settings
+from sextant.telemetry.component import Config, Duration, Payload, Settings
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
 from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError, RefusedError, ThrottledError
 from sextant.telemetry.exporterhelper.config import BatchConfig, PartitionConfig, QueueConfig, RetryConfig
@@ -225,6 +224,11 @@ async def test_another_exporter_goes_on_with_the_queue(tmp_path: Path, storage: 
             await SystemClock().sleep(0.01)
         await new.stop()
     assert "".join(sorted(second.taken)) == "abcdef"
+
+
+class SendingConfig(Config, frozen=True):
+    sending_queue: QueueConfig | None = QueueConfig()
+    retry_on_failure: RetryConfig = RetryConfig()
 
 
 @pytest.mark.parametrize(

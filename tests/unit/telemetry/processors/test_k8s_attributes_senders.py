@@ -17,13 +17,13 @@ from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.foundation import yamlio
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.config.sections import Otlp
-from sextant.metrics.remote.otlp.translator import translate
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.pdata.payload import Client
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import payload, processor, resources
+from tests.support.metrics_servers import translate
 
 pytestmark = pytest.mark.slow
 

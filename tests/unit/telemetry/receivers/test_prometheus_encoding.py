@@ -8,8 +8,6 @@ import numpy as np
 import pytest
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
 
-from sextant.compat import _scraped_points as objects
-from sextant.compat._scraped_layout import Planner
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 from sextant.prometheus.scrape.batch_builder import BatchBuilder
@@ -18,6 +16,8 @@ from sextant.prometheus.textparse.columns import read
 from sextant.prometheus.textparse.protobuf import ProtobufReader
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
 from tests.support.expositions import random_family, scrambled_body
+from tests.support.oracles import scraped_points as objects
+from tests.support.oracles.scraped_layout import Planner
 
 TARGET, EXTERNAL = {"job": "j", "instance": "i"}, {"site": "here"}
 WRITERS = {

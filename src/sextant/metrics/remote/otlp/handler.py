@@ -7,6 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
+import numpy as np
 import orjson
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
@@ -14,9 +15,10 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from sextant.foundation.clock import Clock
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.keyed import Appendable
+from sextant.metrics.remote._requests.decoding import ReceivedBatch
 from sextant.metrics.remote.compression import LARGEST_BODY
 from sextant.metrics.remote.otlp.translator import LARGEST_TRANSLATION, Translator
-from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
+from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.prometheus._otlp.rules import TranslationLimitError
 from sextant.prometheus._otlp.samples import ITEM_BYTES
 from sextant.prometheus.httpclient.compression import unpacked
@@ -58,9 +60,10 @@ class OtlpReceiver:
             return _refusal(400, f"unsupported content type: {kind}, supported: [{JSON}, {PROTOBUF}]")
         if encoding not in {"", "gzip"}:
             return _refusal(400, f'unsupported compression: {encoding}. Only "gzip" or no compression supported')
+        dropped: set[str] = set()
         try:
             body = await unpacked(await request.body(LARGEST_BODY), encoding, LARGEST_BODY, self._clock)
-            read = partial(_read, body, kind, self._current_translator())
+            read = partial(_read, body, kind, self._current_translator(), dropped)
             received = await asyncio.to_thread(read) if len(body) > _LONG_BODY else read()
         except TranslationLimitError as error:
             return _refusal(413, str(error))
@@ -68,11 +71,11 @@ class OtlpReceiver:
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
         except (RequestError, DecodeError, ValueError, RecursionError) as error:
             return _refusal(400, str(error))
-        reply = self._writing.store(received, tells_counts=False)
+        reply = self._writing.store(received, dropped, tells_counts=False)
         if reply.status != 204:
             return reply
-        if received.dropped:
-            return Response(200, [("content-type", kind)], partial_success(received.dropped, is_json=kind == JSON))
+        if dropped:
+            return Response(200, [("content-type", kind)], partial_success(dropped, is_json=kind == JSON))
         return Response(200, [("content-type", kind)], b"{}" if kind == JSON else b"")
 
     def _current_translator(self) -> Translator:
@@ -83,10 +86,12 @@ class OtlpReceiver:
         return self._translator
 
 
-def _read(body: bytes, kind: str, translator: Translator) -> DecodedRequest:
-    dropped: set[str] = set()
+def _read(body: bytes, kind: str, translator: Translator, dropped: set[str]) -> ReceivedBatch:
+    """Translate a request. ``dropped`` gets a sentence on each part that is left out."""
     batch, problems = translator.columns(_transcoded(body, dropped) if kind == JSON else _checked(body))
-    return DecodedRequest(keyed=batch, problems=problems, dropped=dropped)
+    is_histogram = np.zeros(len(batch.keys), np.bool_)
+    is_histogram[batch.histograms.places] = True
+    return ReceivedBatch(batch, is_histogram, {}, list(problems), len(problems))
 
 
 def _checked(body: bytes) -> bytes:

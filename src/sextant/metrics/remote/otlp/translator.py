@@ -1,12 +1,11 @@
 """Translation of OTLP metrics to samples, by the rules of Prometheus' ``otlp`` section."""
 
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.keyed import KeyedSamples
-from sextant.metrics.remote.write_handler import DecodedRequest
 from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
 from sextant.prometheus._otlp.histograms import Packer
 from sextant.prometheus._otlp.rules import Descriptor, Scope, TargetLabels
@@ -22,12 +21,6 @@ MAX_INFOS: Final = 1000
 """Maximum ``target_info`` samples per resource. A data point with timestamp 0 would otherwise need them since 1970."""
 LARGEST_TRANSLATION: Final = 1 << 30
 """The limit on the samples of one request with their labels, in bytes."""
-
-
-def translate(request: Any, settings: Otlp) -> DecodedRequest:
-    """Translate an ``ExportMetricsServiceRequest`` to ``Sample`` objects, with errors for what cannot be translated."""
-    batch, problems = Translator(settings).columns(request.SerializeToString())
-    return DecodedRequest(samples=batch.decoded(), metadata=dict(batch.metadata), problems=problems)
 
 
 class Translator:

@@ -1,10 +1,8 @@
 """Converts exponential histogram buckets to native histogram spans and deltas."""
 
-import sys
 from dataclasses import dataclass, field
 from typing import Final
 
-from sextant.compat import add_old_names
 from sextant.telemetry.processors.buckets import Buckets
 
 LEAST_SCALE: Final = -4
@@ -43,6 +41,3 @@ def spans(buckets: Buckets) -> Spans:
         result.spans[-1] = (offset, length + gap + 1)
         end = index + 1
     return result
-
-
-add_old_names(sys.modules[__name__])  # the import hook leaves this package out

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
-from sextant.compat._otlp_metrics.page_spans import LEAST_SCALE, MAX_SCALE, spans
 from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError
 from sextant.telemetry.processors.buckets import Buckets
+from tests.support.oracles.page_spans import LEAST_SCALE, MAX_SCALE, spans
 
 COUNTER, GAUGE, SUMMARY, UNTYPED, HISTOGRAM = range(5)
 """The values of Prometheus' protobuf ``MetricType`` enum."""
