@@ -16,6 +16,7 @@ from sextant.addons.pipelines.model.kinds import definition as pipelines_definit
 from sextant.api import bundled
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver._migrations.steps import STAMP
 from sextant.cli.commands.crds import crds
 from sextant.client import resources
 from sextant.client.controller.custom import definition_of
@@ -41,6 +42,7 @@ from sextant.mesh.model.ingress_tls import certificates
 from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.pilot import Pilot
+from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import TransportError
 from tests.support.cli_runner import CliRunner
@@ -191,25 +193,14 @@ async def test_the_crds_of_the_third_release_become_fallbacks_unless_a_user_chan
             assert await cluster.admin.get(ENTRIES, "kept", "default") == kept
 
 
-@pytest.mark.slow
-async def test_with_the_old_defaults_the_crds_and_the_metrics_api_service_are_stored(up):
-    metrics_api = "v1beta1.metrics.k8s.io"
-    async with up(without=("mesh",)) as cluster:
-        await cluster.system("mesh").create(CUSTOMRESOURCEDEFINITIONS, users_crd(ENTRIES, "v1"))  # an outdated one
-        await cluster.admin.create(CUSTOMRESOURCEDEFINITIONS, users_crd(GRANTS, "v1beta1"))
-        await becomes(lambda: bool_of(versions(cluster.admin, ENTRIES)))
-        await create(cluster.admin, ENTRIES, "kept", "default", spec=ENTRY)
-    async with up(defaults="0.1.0") as cluster:
-        assert await names(cluster.admin, CUSTOMRESOURCEDEFINITIONS) == sorted(map(meta.name, definitions().values()))
-        bundled_versions = {version["name"] for version in definitions()["ServiceEntry"]["spec"]["versions"]}
-        await becomes(lambda: versions(cluster.admin, ENTRIES), bundled_versions)
-        assert await versions(cluster.admin, GRANTS) == {"v1beta1"}
-        await becomes(lambda: bool_of(find(cluster.admin, APISERVICES, f"v1.{CLASSES.group}")))
-        assert metrics_api in await names(cluster.admin, APISERVICES)
-    async with up(defaults="0.2.0") as cluster:
-        await becomes(lambda: names(cluster.admin, CUSTOMRESOURCEDEFINITIONS), [GRANTS.group_resource])
-        assert metrics_api not in await names(cluster.admin, APISERVICES)
-        assert await names(cluster.admin, ENTRIES) == ["kept"]
+async def test_the_stored_api_service_of_the_bundled_resource_metrics_is_removed(up):
+    name = "v1beta1.metrics.k8s.io"
+    spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 1000, "versionPriority": 100}
+    async with up() as cluster:
+        labels = {"kube-aggregator.kubernetes.io/automanaged": "true"}
+        await cluster.admin.create(APISERVICES, {"metadata": {"name": name, "labels": labels}, "spec": spec})
+    async with up() as cluster:
+        assert name not in await names(cluster.admin, APISERVICES)
 
 
 @pytest.mark.long
@@ -277,7 +268,7 @@ async def test_disabling_the_kinds_leaves_stored_policies_in_force(up, tmp_path)
 
 @pytest.mark.parametrize(
     ("release", "served", "holder"),
-    [("0.1.0", {"site"}, "istio-system"), ("0.2.0", {"site", "chart", "later"}, "default")],
+    [("0.1.0", {"site", "later"}, "istio-system"), ("0.2.0", {"site", "chart", "later"}, "default")],
 )
 async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, release, served, holder):
     secrets = certificate("cert"), annotated(certificate("istio-system/cert"), "shared-with", "*")
@@ -289,7 +280,8 @@ async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, relea
             await cluster.admin.create(resources.INGRESSES, site, "default")
         if release == "0.1.0":
             await cluster.admin.delete(resources.CONFIGMAPS, bundled.CONFIG_MAP, bundled.NAMESPACE)
-    async with up(defaults=release) as cluster:
+        await cluster.api.server.engine.delete_range(DeleteRangeRequest(STAMP))
+    async with up() as cluster:
         stored = [await cluster.admin.get(resources.INGRESSES, name, "default") for name in ("site", "chart")]
         stored.append(await cluster.admin.create(resources.INGRESSES, ingress("later", by="nginx"), "default"))
     world = world_of(ingress_class(), *secrets, *stored)

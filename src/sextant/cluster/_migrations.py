@@ -4,13 +4,18 @@ All of them run at every start, since a restore or a rollback can bring an old f
 evidence, may be interrupted and repeated, and writes only what the previous release reads.
 """
 
+import contextlib
+import errno
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from sextant.cluster.defaults.config_files import digest_of, marked
 from sextant.cluster.layout import Layout
+from sextant.cluster.settings import load_settings, save_settings
 from sextant.cluster.site_folder._held import hold_marker
 from sextant.foundation import _presence
 from sextant.foundation._inventory import FILE_NAME
@@ -19,6 +24,8 @@ from sextant.foundation.files import write_atomic
 
 VERSION: Final = 1
 """The format of the data directory. It rises only with a step after which the previous release must not open it."""
+_UNMARKED_DEFAULTS: Final = frozenset({"bf7eabb0fc9f4743", "5666c0542be01d5e", "428891127971862b", "55a878b4758cc9b7"})
+"""The digests of the default files that releases wrote without a marker."""
 
 logger = logging.getLogger("sextant.supervisor")
 
@@ -37,7 +44,26 @@ def _hold_earlier_folders(layout: Layout) -> None:
                 write_atomic(hold_marker(layout, name), b"")
 
 
-STEPS: Final[tuple[Callable[[Layout], None], ...]] = (_hold_earlier_folders,)
+def _mark_default_files(layout: Layout) -> None:
+    """Mark the unedited configuration files of the first releases, so that they follow today's defaults."""
+    for path in (layout.root / "telemetry.yaml", layout.root / "metrics.yaml"):
+        try:
+            text = path.read_bytes().decode(errors="replace")
+        except OSError:  # it is absent, or its system says why it cannot be read
+            continue
+        if digest_of(text, layout.root) in _UNMARKED_DEFAULTS:
+            with _tolerating_full_disk(path):
+                write_atomic(path, marked(text, layout.root).encode(), mode=0o600)
+
+
+def _save_host_paths(layout: Layout) -> None:
+    """Save the ``host_paths`` that loading derives from old settings, so that they no longer follow the host."""
+    if (settings := load_settings(layout)) and b'"host_paths"' not in layout.cluster_file.read_bytes():
+        with _tolerating_full_disk(layout.cluster_file):
+            save_settings(layout, settings)
+
+
+STEPS: Final[tuple[Callable[[Layout], None], ...]] = (_hold_earlier_folders, _mark_default_files, _save_host_paths)
 
 
 def migrate_data_directory(layout: Layout) -> None:
@@ -57,10 +83,19 @@ def migrate_data_directory(layout: Layout) -> None:
     for step in STEPS:
         step(layout)
     if version < VERSION:
-        try:
+        with _tolerating_full_disk(stamp):
             write_atomic(stamp, msgspec.json.encode(_Stamp(VERSION)))
-        except OSError as error:  # a full disk does not keep a cluster from starting
-            logger.warning("%s cannot be written: %s", stamp, error)
+
+
+@contextlib.contextmanager
+def _tolerating_full_disk(file: Path) -> Iterator[None]:
+    """Only log a write that lacks room, since a cluster must start on a full disk. The next start repeats it."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        logger.warning("%s is not migrated: %s", file, error)
 
 
 def _read_version(content: bytes, file: str) -> int:

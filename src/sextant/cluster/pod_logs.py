@@ -46,8 +46,6 @@ def _write_configuration(layout: Layout, settings: ClusterSettings) -> Path | No
         "receivers": {"pod_logs": receiver},
         "exporters": {explorer: {"private_socket": str(explorer_socket(layout))}},
     }
-    if settings.has_old_defaults:
-        document["exporters"][explorer]["share_size"] = False
     if settings.node or settings.advertise_address:
         for name in _explorers_without_marks(layout, explorer):
             document["exporters"].setdefault(name, {})["hide_java_agents"] = True

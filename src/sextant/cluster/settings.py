@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from sextant.cluster._old_defaults import CURRENT_DEFAULTS, OLD_DEFAULTS, is_of_old_release
+from sextant.cluster._earlier_settings import for_rollback, with_host_paths
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation import _presence
@@ -81,14 +81,10 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     """How many nodes this machine runs."""
     node_number: int = 1
     """Which of those nodes the data directory belongs to. A further node has ``joined`` the first one's loopback."""
-    defaults: str = CURRENT_DEFAULTS
-    """The release whose defaults the cluster has."""
+    host_paths: tuple[str, ...] = ()
+    """The node's standard directories, such as /var/lib/kubelet, for which pods get the host's and not the node's."""
     kubernetes_version: str = ""
     """The version of the API, or "" to follow the newest."""
-
-    @property
-    def has_old_defaults(self) -> bool:
-        return self.defaults == OLD_DEFAULTS
 
     @property
     def link_cidr(self) -> IPv4Network:
@@ -178,16 +174,15 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
 
 def save_settings(layout: Layout, settings: ClusterSettings) -> None:
-    write_if_changed(layout.cluster_file, msgspec.json.encode(settings))
+    write_if_changed(layout.cluster_file, msgspec.json.encode(for_rollback(msgspec.to_builtins(settings))))
 
 
 def load_settings(layout: Layout) -> ClusterSettings | None:
     """Load the settings saved by the last ``sextant up``, or return None if there are none."""
     if not _presence.exists(layout.cluster_file):
         return None
-    saved = layout.cluster_file.read_bytes()
-    settings = msgspec.json.decode(saved, type=ClusterSettings)
-    return msgspec.structs.replace(settings, defaults=OLD_DEFAULTS) if is_of_old_release(saved) else settings
+    saved = msgspec.json.decode(layout.cluster_file.read_bytes(), type=dict)
+    return msgspec.convert(with_host_paths(saved), ClusterSettings)
 
 
 def require_restore_finished(layout: Layout) -> None:

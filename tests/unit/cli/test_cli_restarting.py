@@ -37,7 +37,6 @@ def layout(tmp_path, monkeypatch):
         ("--disable network-policy", False),
         ("--port 7443 --restart", True),
         ("--with registry", True),
-        ("--defaults 0.1.0", True),
     ],
 )
 def test_flags_that_left_a_running_cluster_alone_still_do(layout, monkeypatch, flags, restarts):

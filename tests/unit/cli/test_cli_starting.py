@@ -72,7 +72,7 @@ def test_systems_are_chosen_by_name():
 def test_a_file_of_the_first_release_is_read(tmp_path):
     layout = Layout(tmp_path).create()
     layout.cluster_file.write_text('{"port":7443,"kubelet_port":10250,"node":true,"node_name":"","host":"127.0.0.1"}')
-    assert load_settings(layout) == ClusterSettings(port=7443, defaults="0.1.0")
+    assert load_settings(layout).port == 7443
     save_settings(layout, ClusterSettings(without=("node",)))
     assert load_settings(layout) == ClusterSettings(without=("node",))
 

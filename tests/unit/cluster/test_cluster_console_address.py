@@ -30,16 +30,11 @@ def test_the_balancer_leads_to_the_local_console_and_node(tmp_path, settings, po
 
 
 @pytest.mark.parametrize(
-    ("displaced", "defaults", "prometheus"),
-    [
-        ((), "0.2.0", "http://127.0.0.1:9090"),
-        (("metrics",), "0.2.0", None),
-        (("metrics",), "0.1.0", "http://127.0.0.1:9090"),
-    ],
+    ("displaced", "prometheus"), [((), "http://127.0.0.1:9090"), (("metrics",), None)]
 )
-def test_why_reads_the_metrics_of_the_kubeconfigs_own_cluster(tmp_path, monkeypatch, displaced, defaults, prometheus):
+def test_why_reads_the_metrics_of_the_kubeconfigs_own_cluster(tmp_path, monkeypatch, displaced, prometheus):
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "default"))
-    layout, settings = Layout(tmp_path / "other").create(), ClusterSettings(displaced=displaced, defaults=defaults)
+    layout, settings = Layout(tmp_path / "other").create(), ClusterSettings(displaced=displaced)
     save_settings(layout, settings)
     session = Mock(kubeconfigs=[layout.kubeconfig], server=settings.server_url)
     assert why._local_sources(session) == {}

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from sextant.cluster._migrations import migrate_data_directory
 from sextant.cluster.bundled.parts import POD_LOGS_FILE
 from sextant.cluster.confinement.configured import needs_of
 from sextant.cluster.defaults import config_files
@@ -22,6 +23,7 @@ def put_recorded_defaults(version, layout):
     for name in ("telemetry.yaml", "metrics.yaml"):
         text = (recorded / "data" / name).read_text().replace(f"{root_of(version)}/before.yml, ", "")
         (layout.root / name).write_text(text.replace(f"{root_of(version)}/data", str(layout.root).replace("$", "$$")))
+    migrate_data_directory(layout)
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from sextant._project.manifests.local_files import snapshot_local_files
 from sextant._project.manifests.rendering import find_manifests, find_missing_input, is_only_downloads
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.build_commands import find_started_compose_files
-from sextant._project.sources.project import BuildKind, Source, find_sources, is_guessed, resource_name
+from sextant._project.sources.project import BuildKind, Source, find_sources, resource_name
 from sextant._project.sources.watching import Snapshot
 from sextant._project.workloads.builds_for_manifests import ComposeBuild, find_unbuilt_image, read_builds
 from sextant._project.workloads.files import is_compose_file
@@ -60,8 +60,7 @@ class Contents:
 class _Models:
     """Loads Compose files for one search of a folder, each reading once, whether it succeeds or fails."""
 
-    def __init__(self, boundary: Boundary, *, allows_unknown_keys: bool) -> None:
-        self._allows_unknown_keys = allows_unknown_keys
+    def __init__(self, boundary: Boundary) -> None:
         self.boundary = boundary
         self._loaded: dict[object, Model | DevError] = {}
 
@@ -69,15 +68,7 @@ class _Models:
         key = tuple(files), found_in, tuple(profiles), name
         if key not in self._loaded:
             try:
-                model = load_model(
-                    files,
-                    os.environ,
-                    self.boundary,
-                    profiles,
-                    found_in=found_in,
-                    default_name=name,
-                    allows_unknown_keys=self._allows_unknown_keys,
-                )
+                model = load_model(files, os.environ, self.boundary, profiles, found_in=found_in, default_name=name)
             except DevError as error:
                 self._loaded[key] = error
             else:
@@ -96,24 +87,14 @@ def find_contents(
     *,
     is_local: bool = True,
     choice: ManifestChoice | None = None,
-    has_old_defaults: bool = False,
 ) -> Contents:
     """Search the folder of the project ``name``. The files in ``chosen``, if any, replace those that would be found.
 
     Compose files are deployed if they are chosen, or there are no manifests for the project's code. If they then build
     anything, nothing else is built. A ``choice`` that is given is not made anew.
-    With ``has_old_defaults``, nothing is guessed about a project that says how it is built or run.
     """
     candidates = find_sources(root, name)
-    models = _Models(boundary, allows_unknown_keys=has_old_defaults)
-    guesses = not (has_old_defaults and (chosen or _is_declared(root, candidates, boundary, choice)))
-    notes = []
-    if not guesses:
-        notes = [
-            f"{one.name} is not built, as the cluster has the defaults of 0.1.0"
-            for one in filter(is_guessed, candidates)
-        ]
-        candidates = [one for one in candidates if not is_guessed(one)]
+    models = _Models(boundary)
     is_monorepo = not candidates or candidates[0].directory != root
     has_generated_root = not is_monorepo and candidates[0].kind is BuildKind.GENERATED
     services = (
@@ -123,31 +104,25 @@ def find_contents(
     files = [path for path in chosen if _looks_like_compose(path)]
     places = [path for path in chosen if path not in files] if chosen else find_manifests(folders)
     local_files = snapshot_local_files(candidates)
-    if not guesses:
-        choice = choice or ManifestChoice(were_found=bool(places))
     choice = ManifestChoice() if chosen else choice or _choose(root, places, candidates, models)
     if not choice.are_used:
         places = []
     elif places and not files:
         compose, builds, alternative = _builds_only(root, models)
-        compose.notes = notes
         if alternative and not chosen:
             compose.warnings.insert(0, ComposeWarning(alternative))
         alternative = "" if chosen else f"the manifests are from {', '.join(_folders_of(places, root))}"
         return Contents(candidates, places, compose, None, builds, local_files, alternative, choice)
     found_in = None if files else root
     files = files or find_compose_files(root, os.environ, boundary)
-    documented = [] if files or not (choice.are_used and guesses) else find_started_compose_files(root, boundary)
+    documented = [] if files or not choice.are_used else find_started_compose_files(root, boundary)
     if not (files := files or documented):
-        return Contents(
-            candidates, places, Translation(notes=notes), None, [], local_files, _other_compose_files(root), choice
-        )
+        return Contents(candidates, places, Translation(), None, [], local_files, _other_compose_files(root), choice)
     if choice.were_found:
         raise DevError(f"no manifest is found any more: mend them, or start dev again to deploy {files[0].name}")
     given_name = "" if name == resource_name(root.name) else name  # its volumes then do not depend on the folder
     model = models.load(files, None if documented else found_in, profiles, given_name)
-    if guesses:
-        model, notes = add_implied_builds(model, root, candidates, boundary)
+    model, notes = add_implied_builds(model, root, candidates, boundary)
     compose = translate_model(model, boundary, is_local=is_local)
     if choice.reason:
         compose.warnings.insert(0, ComposeWarning(choice.reason))
@@ -156,13 +131,6 @@ def find_contents(
     local_files = {} if compose.sources else local_files
     alternative = choice.reason or origin
     return Contents(compose.sources or candidates, places, compose, files[0], [], local_files, alternative, choice)
-
-
-def _is_declared(root: Path, candidates: list[Source], boundary: Boundary, choice: ManifestChoice | None) -> bool:
-    """Whether a project has a source that is no guess, a Compose file, or manifests that are used."""
-    if not all(map(is_guessed, candidates)) or find_compose_files(root, os.environ, boundary):
-        return True
-    return (choice is None or choice.are_used) and bool(find_manifests([root]))
 
 
 def _documented_choice(files: list[Path], *, has_sources: bool) -> str:

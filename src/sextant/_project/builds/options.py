@@ -35,8 +35,6 @@ class DevOptions:
     """Whether manifests are deployed, if that is settled: by ``--no-manifests``, or when the run began."""
     command: str = "sextant dev"
     """The command line that runs the project, for messages."""
-    has_old_defaults: bool = False
-    """Whether the target is the local cluster, and that keeps the defaults of 0.1.0."""
     for_containers: bool = False
     """Whether ``compose`` is placing or building the project, which then gets containers and no workloads."""
     any_port: bool = False
@@ -52,7 +50,6 @@ class DevOptions:
             self.profiles,
             is_local=is_local,
             choice=self.choice,
-            has_old_defaults=self.has_old_defaults,
         )
 
     def alternative(self, contents: Contents) -> str:

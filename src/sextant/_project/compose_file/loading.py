@@ -73,7 +73,6 @@ def load_model(
     *,
     found_in: Path | None = None,
     default_name: str = "",
-    allows_unknown_keys: bool = False,
     directory: Path | None = None,
     dot_envs: Sequence[Path] | None = None,
     wanted: Collection[str] = (),
@@ -95,7 +94,7 @@ def load_model(
 
     """
     files = [Path(os.path.normpath(file.absolute())) for file in files]
-    loader = _Loader(boundary, environment, Tally(allows_unknown_keys=allows_unknown_keys, reading=reading))
+    loader = _Loader(boundary, environment, Tally(reading=reading))
     loader.is_partial = is_partial
     directory = directory or files[0].parent
     folder = found_in or directory

@@ -44,7 +44,6 @@ class Tally:
 
     warnings: list[ComposeWarning] = field(default_factory=list)
     values: int = 0
-    allows_unknown_keys: bool = False
     reading: Reading = USUAL_READING
 
 
@@ -248,10 +247,7 @@ class Record(Shape):
                 import difflib  # noqa: PLC0415 - every command of Compose loads this module
 
                 similar = difflib.get_close_matches(key[:100], self.fields, 1)
-                problem = f"unknown key {key!r}" + (f"; did you mean {similar[0]!r}?" if similar else "")
-                if not at.tally.allows_unknown_keys:
-                    raise at.error(problem)
-                at.warn(f"ignoring the {problem}")
+                raise at.error(f"unknown key {key!r}" + (f"; did you mean {similar[0]!r}?" if similar else ""))
         kept = (key for key in value if key in self.fields or at.tally.reading.keeps_extensions)
         return {key: _expand(self._shape_of(key), value[key], at / key) for key in kept}
 

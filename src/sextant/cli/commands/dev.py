@@ -193,8 +193,6 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         if flags["prints"] or flags["print_dockerfile"]:
             _print(options, connection.namespace or "default", flags["registry"], dockerfile=flags["print_dockerfile"])
             return exit_codes.OK
-        if _has_old_defaults(layout, connection, is_local=flags["local"]):
-            options = replace(options, has_old_defaults=True, may_instrument=False)
         if not delete:  # a folder with nothing to run starts no cluster
             project = asyncio.run(read_project(options, connection.namespace or "default"))
             options = replace(options, choice=project.contents.choice)
@@ -330,16 +328,6 @@ def _selected_context(connection: Connection, *, is_local: bool) -> tuple[list[P
         return [], ""
     paths = kubeconfig_paths(connection) if connection.kubeconfig else default_paths()
     return list(paths), connection.context
-
-
-def _has_old_defaults(layout: Layout, connection: Connection, *, is_local: bool) -> bool:
-    from sextant._project.deploying.target import foreign_context
-    from sextant.cluster.settings import load_settings
-
-    settings = load_settings(layout)
-    if settings is None or not settings.has_old_defaults:
-        return False
-    return foreign_context(layout, *_selected_context(connection, is_local=is_local)) is None
 
 
 def _target(layout: Layout, connection: Connection, options: "DevOptions", **flags: Any) -> "Target":

@@ -125,5 +125,5 @@ def _node_settings(
         kubelet_port=saved.kubelet_port,
         node_ip=saved.node_ip if saved.node_ip in local_addresses() else "",
         mtu=saved.mtu,
-        defaults=saved.defaults,
+        host_paths=saved.host_paths,
     )

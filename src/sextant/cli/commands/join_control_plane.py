@@ -113,7 +113,6 @@ def _settings(layout: Layout, request: JoinRequest, bundle: Bundle) -> ClusterSe
         without=tuple(name for name in bundle.without if name != NODE),
         added=tuple(name for name in bundle.added if name not in _LOCAL_SYSTEMS),
         disabled=bundle.disabled,
-        defaults=bundle.defaults,
     )
     last = replace(
         load_settings(layout) or inherited,

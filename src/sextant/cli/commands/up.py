@@ -13,7 +13,6 @@ from sextant.cli._kubernetes_version import kubernetes_version_option
 from sextant.cli._linux_only import is_linux, way_to_linux
 from sextant.cli.nodeaddress import checked_address, checked_mtu, checked_range, publish_option
 from sextant.cli.runoptions import checked_store
-from sextant.cluster._old_defaults import CURRENT_DEFAULTS, OLD_DEFAULTS
 from sextant.cluster.bundled.parts import PARTS, canonical_names
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -104,11 +103,6 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "route]",
 )
 @kubernetes_version_option
-@click.option(
-    "--defaults",
-    type=click.Choice([OLD_DEFAULTS, CURRENT_DEFAULTS]),
-    help=f"The release whose defaults the cluster has.  [default: the last choice, else {CURRENT_DEFAULTS}]",
-)
 @click.option(
     "--mtu",
     type=int,
@@ -364,7 +358,7 @@ def _change_running(layout: Layout, choices: dict[str, Any], *, has_etcd: bool, 
 def _implies_restart(running: ClusterSettings, wanted: ClusterSettings) -> bool:
     """Whether the change needs no --restart. Scripts give the other flags just to make sure that a cluster runs."""
     adds_system = not set(wanted.added) <= set(running.added)
-    return adds_system or wanted.nodes > running.nodes or wanted.defaults != running.defaults
+    return adds_system or wanted.nodes > running.nodes
 
 
 def _tell_unmet_choices(running: ClusterSettings, wanted: ClusterSettings, remedy: str) -> None:
@@ -391,7 +385,6 @@ def settings_for(
     disabled: tuple[str, ...] | None = None,
     publish: str | None = None,
     nodes: int | None = None,
-    defaults: str | None = None,
     enabled: tuple[str, ...] | None = None,
 ) -> ClusterSettings:
     """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
@@ -409,7 +402,6 @@ def settings_for(
         "advertise_address": advertise_address,
         "store": store,
         "mtu": mtu,
-        "defaults": defaults,
         "nodes": nodes,
         "publish": publish,
         "disabled": _disabled_parts(last, disabled, enabled),

@@ -139,8 +139,7 @@ def _local_sources(session: Session) -> dict[str, str]:
     """Return the addresses of the session's cluster's metrics and traces, if it runs them on this machine."""
     if not (settings := _local_settings(session)):
         return {}
-    # With the defaults of 0.1.0, whatever serves the ports of absent systems is read in their place.
-    return console_sources(ClusterSettings() if settings.has_old_defaults else settings)
+    return console_sources(settings)
 
 
 def _local_settings(session: Session) -> ClusterSettings | None:

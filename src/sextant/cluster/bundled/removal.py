@@ -8,6 +8,8 @@ from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of
 from sextant.api.loadbalancers import PUBLISHED_CONDITION, without_bundled_balancer, without_conditions
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
+from sextant.apiserver.aggregation import remote
+from sextant.apiserver.aggregation.local import MANAGED
 from sextant.apiserver.bootstrap import DNS_NAMESPACE, DNS_SERVICE
 from sextant.apiserver.objects.contract import DeleteOptions
 from sextant.apiserver.objects.resources import ResourceRegistry
@@ -119,3 +121,13 @@ async def _delete(
     for obj in filter(is_own, (await store.list(namespace))["items"]):
         with suppress_status(404):
             await store.delete(namespace, meta.name(obj), DeleteOptions(uid=meta.uid(obj)))
+
+
+async def remove_local_metrics_api(registry: ResourceRegistry) -> None:
+    """Remove the stored APIServices of the bundled resource metrics, so that metrics-server's can take their names."""
+    store = registry.store_of(remote.GROUP, "apiservices")
+    for live in (await store.list())["items"]:
+        is_local = MANAGED in meta.labels(live) and not live["spec"].get("service")
+        if is_local and live["spec"].get("group") == "metrics.k8s.io":
+            with suppress_status(404):
+                await store.delete("", meta.name(live), DeleteOptions(uid=meta.uid(live)))

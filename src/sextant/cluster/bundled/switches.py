@@ -12,8 +12,7 @@ from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.crd.unstoring import unstore_definition
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled import removal
-from sextant.cluster.bundled._mesh_objects import EarlyIngressDefaults, annotate_early_ingresses, protecting_definitions
-from sextant.cluster.bundled._stored_kinds import register_metrics_api, store_definition, unregister_metrics_api
+from sextant.cluster.bundled._mesh_objects import protecting_definitions
 from sextant.cluster.bundled._unserved_objects import UnservedObjectSweeper
 from sextant.cluster.bundled.kinds import SYSTEM_KINDS
 from sextant.cluster.bundled.objects import MANAGED_BY
@@ -23,8 +22,6 @@ from sextant.cluster.bundled.parts import (
     INGRESS,
     LOCAL_STORAGE,
     MESH_CRDS,
-    METRICS_SERVER,
-    MONITORING_CRDS,
     SERVICE_LB,
 )
 from sextant.foundation._periodic import every
@@ -41,20 +38,15 @@ async def switch_parts(
     running: Collection[str],
     server: ApiServer,
     definitions: CRDController,
-    *,
-    stores_kinds: bool = False,
 ) -> None:
     """Serve the systems' kinds, remove what ``disabled`` parts had made, and record the state for other machines.
 
     ``running`` are this machine's systems. If the store rejects writes, the server starts anyway and tries again.
-    With ``stores_kinds``, the kinds that 0.1.0 had also get their CRDs and APIService, and Ingresses its defaults.
     """
     server.admission.add(OTLPHostPorts(server))
-    if stores_kinds:
-        server.admission.add(EarlyIngressDefaults(server.registry))
     if unserved := [kinds for kinds in SYSTEM_KINDS if kinds.part in disabled]:
         server.builder.commit_wrappers.append(UnservedObjectSweeper(unserved, server, definitions))
-    switches = _Switches(disabled, running, server, definitions, stores_kinds=stores_kinds)
+    switches = _Switches(disabled, running, server, definitions)
     await switches.find_stored_definitions()
     if MESH_CRDS in disabled and ("mesh" in running or server.config.shared_store):
         definitions.add_fallbacks(await protecting_definitions(server.engine, definitions.stored_names))
@@ -69,8 +61,6 @@ class _Switches:
         running: Collection[str],
         server: ApiServer,
         definitions: CRDController,
-        *,
-        stores_kinds: bool = False,
     ) -> None:
         self._disabled = set(disabled)
         self._running = {kinds.system for kinds in SYSTEM_KINDS if kinds.system in running}
@@ -83,11 +73,6 @@ class _Switches:
         self._stored: list[JSONObject] = []
         """The CRDs that the systems have stored and nobody else has changed."""
         self._is_recorded = False
-        self._has_old_defaults = stores_kinds
-        self._has_metrics_api = stores_kinds and METRICS_SERVER not in disabled
-        self._with_crds = [
-            kinds for kinds in SYSTEM_KINDS if stores_kinds and kinds.part not in (*disabled, MONITORING_CRDS)
-        ]
 
     async def find_stored_definitions(self) -> None:
         store = self._server.registry.store_of(definition.GROUP, definition.PLURAL)
@@ -97,8 +82,7 @@ class _Switches:
                     crd = await store.get("", name)
                     if meta.field_managers(crd) == {kinds.field_manager}:
                         self._defined.add(kinds.system)
-                        if kinds not in self._with_crds:
-                            self._stored.append(definition.outline(crd))
+                        self._stored.append(definition.outline(crd))
 
     async def follow(self) -> None:
         """Finish what is left. On a shared store, also serve the kinds of systems that other control planes add."""
@@ -114,7 +98,7 @@ class _Switches:
             self._serve_kinds()
             if not self._is_recorded:
                 await self._switch(record)
-                await self._store_kinds()
+                await removal.remove_local_metrics_api(self._server.registry)
                 await self._write_record()
                 self._is_recorded = True
             if self._stored:
@@ -130,17 +114,6 @@ class _Switches:
                 self._definitions.add_fallbacks(kinds.definitions())
                 self._served.add(kinds.system)
 
-    async def _store_kinds(self) -> None:
-        registry = self._server.registry
-        for kinds in self._with_crds:
-            if kinds.system in self._defined:
-                for crd in kinds.definitions():
-                    await store_definition(registry, crd, kinds.field_manager)
-        if self._has_metrics_api:
-            await register_metrics_api(registry)
-        else:
-            await unregister_metrics_api(registry)
-
     async def _switch(self, record: dict[str, set[str]]) -> None:
         registry, before = self._server.registry, record.get(bundled.DISABLED_KEY, set())
         for part, remove in (
@@ -151,8 +124,6 @@ class _Switches:
             if part in self._disabled:
                 await remove(registry)
         # What follows happens once per change, since a user may have deleted or made these objects on purpose.
-        if not record and self._has_old_defaults:  # 0.1.0 kept no record
-            await annotate_early_ingresses(registry)
         if LOCAL_STORAGE in self._disabled - before:
             await removal.remove_storage_class(registry)
         elif LOCAL_STORAGE in before - self._disabled:

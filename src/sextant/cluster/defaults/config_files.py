@@ -126,8 +126,6 @@ RETENTION = {
 }
 
 _MARK = "# While the rest of this file has the digest {}, Sextant keeps it up to date.\n"
-_UNMARKED_DEFAULTS = {"bf7eabb0fc9f4743", "5666c0542be01d5e", "428891127971862b", "55a878b4758cc9b7"}
-"""The digests of the default files that an earlier release wrote without a marker."""
 
 
 def write_default_retention(layout: Layout) -> None:
@@ -279,7 +277,7 @@ def _keep_previous(layout: Layout, path: Path, text: str) -> None:
 
 def _written(layout: Layout, path: Path, default: str) -> Path:
     """Write a default configuration file unless the user has edited it, and return its path. A replaced one is kept."""
-    wanted = _MARK.format(_digest(default, path.parent)) + default
+    wanted = marked(default, path.parent)
     try:
         content = _presence.read_settings(path)
     except ConfigError:  # the system that reads it says so, and does not start
@@ -292,12 +290,15 @@ def _written(layout: Layout, path: Path, default: str) -> Path:
     return path
 
 
+def marked(text: str, root: Path) -> str:
+    """Return a default file's text below the line by which a later start can tell that it is unedited."""
+    return _MARK.format(digest_of(text, root)) + text
+
+
 def _is_unedited(text: str, root: Path) -> bool:
-    return _digest(text, root) in _UNMARKED_DEFAULTS or text.startswith(
-        _MARK.format(_digest(text.partition("\n")[2], root))
-    )
+    return text == marked(text.partition("\n")[2], root)
 
 
-def _digest(text: str, root: Path) -> str:
+def digest_of(text: str, root: Path) -> str:
     """Hash a configuration file's text, ignoring the data directory's path, to detect edits by the user."""
     return hashlib.sha256(text.replace(_quoted(root)[:-1], '"DATA').encode()).hexdigest()[:16]

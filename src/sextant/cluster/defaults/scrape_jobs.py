@@ -44,8 +44,7 @@ def cluster_jobs(layout: Layout, port: int, *, has_kube_state: bool = True) -> l
         )
         for name, action, regex in _CONTROL_PLANE
     ]
-    interval = {} if settings.has_old_defaults else _CADVISOR
-    kubelets = [_kubelet(layout, server, "/metrics"), _kubelet(layout, server, "/metrics/cadvisor") | interval]
+    kubelets = [_kubelet(layout, server, "/metrics"), _kubelet(layout, server, "/metrics/cadvisor") | _CADVISOR]
     return [
         *(job | access for job in (*control_plane, *kubelets)),
         *([_static("kube-state-metrics", ADDRESS, {}, metrics_path="/metrics/kube-state")] if has_kube_state else []),

@@ -19,7 +19,6 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import ROLEBINDINGS, ROLES, SECRETS
 from sextant.client.rest import RestClient
 from sextant.cluster._keys.journal import CROSS_CERTIFICATE, RECORD
-from sextant.cluster._old_defaults import CURRENT_DEFAULTS
 from sextant.cluster.ha.member import MemberError, require_member
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
@@ -87,7 +86,6 @@ class Bundle(msgspec.Struct, frozen=True):
     cluster_cidr: str = CLUSTER_CIDR
     service_cidr: str = SERVICE_CIDR
     disabled: tuple[str, ...] = ()
-    defaults: str = CURRENT_DEFAULTS
     kubernetes_version: str = ""
 
 
@@ -107,7 +105,6 @@ async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
         settings.added,
         *ranges,
         settings.disabled,
-        settings.defaults,
         settings.kubernetes_version,
     )
 

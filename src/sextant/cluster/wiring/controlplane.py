@@ -193,7 +193,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
             from sextant.cluster.wiring._other_machines import serve_other_machines
 
             await serve_other_machines(server, layout, settings, systems)
-        await switch_parts(settings.disabled, systems, server, definitions, stores_kinds=settings.has_old_defaults)
+        await switch_parts(settings.disabled, systems, server, definitions)
 
     return replace(
         features,

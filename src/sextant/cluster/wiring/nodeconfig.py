@@ -172,8 +172,8 @@ def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: boo
 
 
 def _paths_of_host(settings: ClusterSettings, standard_paths: Iterable[Path]) -> tuple[Path, ...]:
-    """Return the paths that stay the host's: under 0.1.0 all were, so pods may have data in those that exist."""
-    return tuple(path for path in standard_paths if settings.has_old_defaults and os.path.lexists(path))
+    """Return those of the standard paths that stay the host's."""
+    return tuple(path for path in standard_paths if str(path) in settings.host_paths)
 
 
 def _own_cni_directories(layout: Layout, settings: ClusterSettings) -> dict[Path, Path]:
