@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 EPOCH = dt.datetime(1970, 1, 1)  # noqa: DTZ001 - all times here are UTC
 _RFC3339 = re.compile(
@@ -15,23 +15,23 @@ _RFC3339 = re.compile(
 )
 
 
-def metadata(obj: JSONObject) -> JSONObject:
+def metadata(obj: JSONMapping) -> JSONObject:
     """Return the metadata of ``obj``; an empty, detached dict when it is missing or not an object."""
     found = obj.get("metadata")
     return found if isinstance(found, dict) else {}
 
 
-def key_of(obj: JSONObject) -> str:
+def key_of(obj: JSONMapping) -> str:
     """Return an object's informer and work queue key: ``namespace/name``, or ``name`` if it is cluster-scoped."""
     space, own = namespace(obj), name(obj)
     return f"{space}/{own}" if space else own
 
 
-def name(obj: JSONObject) -> str:
+def name(obj: JSONMapping) -> str:
     return metadata(obj).get("name") or ""
 
 
-def namespace(obj: JSONObject) -> str:
+def namespace(obj: JSONMapping) -> str:
     return metadata(obj).get("namespace") or ""
 
 

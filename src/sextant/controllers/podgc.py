@@ -18,7 +18,7 @@ from sextant.foundation._periodic import every
 from sextant.foundation.clock import polling
 from sextant.foundation.jsonio import JSONObject
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.controllers.podgc")
 
 Pods = list[JSONObject]
 

@@ -8,7 +8,7 @@ from typing import Final
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.foundation.loop_delay")
 
 BUSY_INTERVAL_SECONDS: Final = 0.02
 IDLE_INTERVAL_SECONDS: Final = 5.0

@@ -6,13 +6,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from pathlib import Path
 
+import sextant
+
 _EDGE_BYTES = 1 << 20
 
 
 @cache
 def code_fingerprint() -> str:
     """Identify the installed code. Unlike the version number, it differs between any two builds that differ."""
-    return package_fingerprint(Path(__file__).parents[1])
+    return package_fingerprint(Path(sextant.__path__[0]))
 
 
 def package_fingerprint(package: Path) -> str:

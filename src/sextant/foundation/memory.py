@@ -11,7 +11,7 @@ from typing import Final
 from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.foundation.memory")
 
 LOOK_SECONDS: Final = 30.0
 QUIET_SHARE: Final = 0.1

@@ -60,7 +60,7 @@ class QueryLog:
         try:
             self._file.write(orjson.dumps(entry | details) + b"\n")
         except OSError as error:
-            logging.getLogger(__name__).warning("cannot write the query log: %s", error)
+            logging.getLogger("sextant.metrics.querylog").warning("cannot write the query log: %s", error)
 
 
 def _stamp(seconds: float) -> str:

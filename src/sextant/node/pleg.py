@@ -8,7 +8,7 @@ from sextant.foundation.clock import Clock, polling
 from sextant.foundation.tasks import first_of
 from sextant.node.cri import POD_UID, CRIClient, CRIError
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.node.pleg")
 
 RELIST_SECONDS = 1.0
 _EVENTED_RELIST_SECONDS = 5.0

@@ -10,7 +10,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.files import can_allocate
 from sextant.store.engine import Alarm
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.store.nospace")
 
 LOOK_SECONDS: Final = 5.0
 ENOUGH_BYTES: Final = 4 << 20

@@ -10,7 +10,7 @@ from sextant.foundation._periodic import every
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.go.durations import format_seconds
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.docker.containers.health")
 
 
 async def monitor(parts: Parts, container: Container, check: Check) -> None:

@@ -208,7 +208,7 @@ def _environment_of_worker(layout: Layout) -> dict[str, str]:
     """Return the variables of the upgrade's command, or none. They may hold secrets, so the journal has none."""
     try:
         process = Path("/proc", str(int(_upgrade_worker.pid_file(layout).read_text())))
-        is_worker = b"upgrade._worker" in (process / "cmdline").read_bytes()
+        is_worker = _upgrade_worker.MARK.encode() in (process / "cmdline").read_bytes()
         if not is_worker or process.stat().st_uid != os.geteuid() or not _upgrade_worker.has_worker(layout):
             return {}
         entries = os.fsdecode((process / "environ").read_bytes()).split("\0")

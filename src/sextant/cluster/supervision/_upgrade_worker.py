@@ -20,6 +20,8 @@ from sextant.foundation._reporting import report_progress
 from sextant.foundation.fingerprints import code_fingerprint
 
 POLL_SECONDS = 0.2
+MARK = "upgrade._worker"
+"""In the worker's command line. The supervisor knows the worker by it, also that of another release."""
 _PROGRAM = "import os, runpy; os.fork() or runpy.run_module('sextant.cluster.upgrade._worker', run_name='__main__')"
 
 
@@ -40,7 +42,7 @@ def ensure_worker(layout: Layout) -> bool:
             return False
         with log_file(layout).open("ab") as log:
             subprocess.run(  # noqa: S603 - our own program
-                [sys.executable, "-P", "-c", _PROGRAM, str(layout.root)],
+                [sys.executable, "-P", "-c", f"{_PROGRAM} # {MARK}", str(layout.root)],
                 env=environment_for(layout, code_fingerprint(), os.environ),
                 stdin=subprocess.DEVNULL,
                 stdout=log,

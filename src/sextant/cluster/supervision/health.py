@@ -17,7 +17,7 @@ from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.processes import is_stopped
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.cluster.supervision.health")
 
 STALE_SECONDS = 40.0
 ANSWER_SECONDS = 20.0

@@ -24,7 +24,7 @@ from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import Limits
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.console.web.server")
 
 _LIMITS: Final = Limits(resolution_seconds=5.0, drain_seconds=1.0)
 """Coarse timers, so that an idle console seldom wakes up."""

@@ -71,7 +71,7 @@ class Group:
             return error
         except Exception as error:
             # one rule must not end the evaluation of its group
-            logging.getLogger(__name__).exception("rule %s cannot be evaluated", rule.name)
+            logging.getLogger("sextant.metrics.rules.groups").exception("rule %s cannot be evaluated", rule.name)
             return RuleError(f"unexpected error: {error}")
 
     def settle(self, rule: Rule, found: Any, time: float, outlet: RuleOutputs) -> str:

@@ -96,7 +96,7 @@ class RuleManager:
         self._options = options
         self._running: dict[tuple[str, str], _Running] = {}
         self._host: Host | None = None
-        self._logger = logging.getLogger(__name__)
+        self._logger = logging.getLogger("sextant.metrics.rules.manager")
         self._waiting: list[Group] = []
         self._is_first = True
         self._cleaning = TaskSet(self._crashed)

@@ -58,7 +58,7 @@ class Storage(Querier, Appendable):
         self._writer = Writer(self.options, self.exemplars, last_samples)
         self._compactor = Compactor(directory, self.options, self._writer, self._report)
         self._lock = LockFile(directory / "lock")
-        self._logger = logging.getLogger(__name__)
+        self._logger = logging.getLogger("sextant.metrics.tsdb.storage")
         self._replayed = asyncio.Event()
         self._is_open = False
         self._has_imported = False

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 else:
     x509 = DeferredModule("cryptography.x509")
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.metrics.web.access")
 
 
 class Access:

@@ -39,7 +39,7 @@ _POLL_SECONDS: Final = LOOK_SECONDS
 _MEMORY_MARGIN: Final = 16
 """A query stays in the server while its estimated need fits so many times: it may be wrong, and others run too."""
 _T = TypeVar("_T")
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("sextant.metrics.web.forking")
 
 
 class QueryForker:

@@ -23,7 +23,7 @@ from sextant.foundation.programs import find_program, output_of
 from sextant.foundation.tasks import first_of
 from sextant.node.net.routes import OWN_METRIC, read_all_routes
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.node.net.tunnel")
 
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
 LINK = "sextant-vx"

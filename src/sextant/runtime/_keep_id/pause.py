@@ -10,8 +10,8 @@ import os
 import signal
 import sys
 
-if __name__ == "__main__":  # isolated mode knows no package path: the package lies four levels up
-    sys.path.insert(0, os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..")))  # noqa: PTH100, PTH118, PTH120
+if __name__ == "__main__":  # isolated mode knows no package path
+    sys.path.insert(0, __file__.rpartition("/sextant/")[0])
 
 from sextant.runtime.monitor.namespaces import CLONE_FLAGS, LIBC, check, make_namespaces
 

@@ -23,7 +23,7 @@ from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.urls import join_host_port
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.addons.pipelines.triggers.listener")
 
 MAX_PAYLOAD_BYTES = 8 << 20
 MAX_PENDING, MAX_PENDING_BYTES = 256, 64 << 20

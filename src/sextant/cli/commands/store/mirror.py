@@ -27,7 +27,7 @@ from sextant.store.engine import (
     WatchRequest,
 )
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("sextant.cli.commands.store.mirror")
 
 PAGE_KEYS = 100
 REPORT_SECONDS = 30.0

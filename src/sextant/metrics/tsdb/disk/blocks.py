@@ -22,7 +22,7 @@ MAX_LATE_BLOCKS: Final = 8
 LONGEST_GAP: Final = DAY
 """A longer time without samples may be a jump of the clock."""
 
-_logger: Final = logging.getLogger(__name__)
+_logger: Final = logging.getLogger("sextant.metrics.tsdb.disk.blocks")
 
 
 class Blocks:

@@ -42,7 +42,9 @@ class TailSamplingConfig(Config, frozen=True):
             raise ValueError(f"num_shards ({self.num_shards}) must not exceed {MAX_SHARDS}")
         if self.num_traces < 1:
             raise ValueError(f"num_traces must be at least 1, found {self.num_traces}")
-        policies = PolicyReader(SystemClock(), logging.getLogger(__name__)).read(self.policies)
+        policies = PolicyReader(
+            SystemClock(), logging.getLogger("sextant.telemetry.processors.tail_sampling.config")
+        ).read(self.policies)
         if self.sampling_strategy == "span-ingest":
             for policy in policies:
                 if not policy.is_final:

@@ -28,7 +28,9 @@ class Header(Config, frozen=True):
     def __post_init__(self) -> None:
         if not self.metadata_operators:
             raise ValueError("at least one operator must be specified for `metadata_operators`")
-        LogPipeline(self.metadata_operators, logging.getLogger(__name__), warns=False)
+        LogPipeline(
+            self.metadata_operators, logging.getLogger("sextant.telemetry.receivers.file_log.config"), warns=False
+        )
         try:
             Regex(self.pattern)
         except PatternError as error:
@@ -95,7 +97,7 @@ class FileLogConfig(Config, frozen=True):
             if self.header is not None:
                 raise ValueError("'header' cannot be specified with 'start_at: end'")
         self.splitter()
-        LogPipeline(self.operators, logging.getLogger(__name__), warns=False)
+        LogPipeline(self.operators, logging.getLogger("sextant.telemetry.receivers.file_log.config"), warns=False)
         for value in (*self.attributes.values(), *self.resource.values()):
             template(value)
 

@@ -50,7 +50,7 @@ class JournaldConfig(Config, frozen=True):
             raise ValueError("'convert_to_semantic_conventions' is not supported: move the fields with 'operators'")
         if self.root_path and not (self.root_path.startswith("/") and self.journalctl_path.startswith("/")):
             raise ValueError("'root_path' and 'journalctl_path' must be absolute paths when 'root_path' is set")
-        LogPipeline(self.operators, logging.getLogger(__name__), warns=False)
+        LogPipeline(self.operators, logging.getLogger("sextant.telemetry.receivers.journald.config"), warns=False)
         for value in (*self.attributes.values(), *self.resource.values()):
             template(value)
 

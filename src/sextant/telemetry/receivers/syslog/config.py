@@ -99,7 +99,7 @@ class SyslogConfig(SyslogSettings, frozen=True):
         is_framed = self.enable_octet_counting or self.non_transparent_framing_trailer is not None
         if self.tcp is None and is_framed:
             raise ValueError("octet_counting and non_transparent_framing is not compatible with UDP")
-        self.pipeline(logging.getLogger(__name__), warns=False)
+        self.pipeline(logging.getLogger("sextant.telemetry.receivers.syslog.config"), warns=False)
         for value in (*self.attributes.values(), *self.resource.values()):
             template(value)
 
