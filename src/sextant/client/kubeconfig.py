@@ -17,8 +17,8 @@ from urllib.parse import quote
 
 from sextant.client._oidc_user import OIDCUser
 from sextant.foundation import _presence, yamlio
+from sextant.foundation._encodings import decode_text
 from sextant.foundation._platform.folders import kube_home
-from sextant.foundation._platform.text import read_text
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -81,11 +81,12 @@ class ClientConfig:
         if self.token_file is None:
             return self.token
         try:
-            return read_text(self.token_file).strip()
+            content = self.token_file.read_bytes()
         except OSError:
             if not self.token:
                 raise
             return self.token
+        return decode_text(content, self.token_file).strip()
 
     def headers(self) -> tuple[tuple[str, str], ...]:
         """Return the identity headers other than the bearer token."""

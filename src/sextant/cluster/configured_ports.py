@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant.foundation import yamlio
-from sextant.images.oci.documents import as_utf8
+from sextant.foundation._encodings import searchable_text
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -40,7 +40,7 @@ def configured_ports(file: Path) -> set[int]:
 def trusted_endpoints(file: Path) -> set[tuple[str, int]]:
     """Return the loopback addresses and ports that a YAML or TOML file names outside its comments."""
     try:
-        return loopback_endpoints(_COMMENT.sub("", as_utf8(file.read_bytes()).decode(errors="replace")))
+        return loopback_endpoints(_COMMENT.sub("", searchable_text(file.read_bytes())))
     except FileNotFoundError:
         return set()
     except OSError as error:

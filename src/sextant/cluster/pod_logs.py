@@ -13,7 +13,6 @@ from sextant.cluster.roles import credentials_directory
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import yamlio
 from sextant.foundation.files import write_if_changed
-from sextant.images.oci.documents import as_utf8
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -61,7 +60,8 @@ def _write_configuration(layout: Layout, settings: ClusterSettings) -> Path | No
             "local_nodes": list(nodes),
         }
         own = layout.root / "telemetry.yaml"
-        if not own.exists() or b"logs/pod_logs" not in as_utf8(own.read_bytes()):  # other exporters would wait
+        own_text = yamlio.decode(own.read_bytes(), "replace") if own.exists() else ""
+        if "logs/pod_logs" not in own_text:  # other exporters would wait
             receiver["flush_interval"] = "2m"
         document["service"] = {"pipelines": {"logs/pod_logs": {"receivers": ["pod_logs"], "exporters": [explorer]}}}
     write_if_changed(path, orjson.dumps(document, option=orjson.OPT_INDENT_2).replace(b"$", b"$$"))
@@ -95,7 +95,7 @@ def _is_wanted(settings: ClusterSettings) -> bool:
 
 
 def _own_configuration(layout: Layout) -> Any:
-    return yamlio.load(as_utf8((layout.root / "telemetry.yaml").read_bytes()), [])
+    return yamlio.load((layout.root / "telemetry.yaml").read_bytes(), [])
 
 
 def _explorers_without_marks(layout: Layout, first: str) -> list[str]:

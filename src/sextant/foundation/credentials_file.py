@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from sextant.foundation._platform.text import read_text
+from sextant.foundation._encodings import read_text
 
 
 class WatchedFile:

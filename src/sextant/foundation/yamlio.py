@@ -5,6 +5,7 @@ Scalars follow YAML 1.1 as Go programs around Kubernetes resolve them: yes/no/on
 only JSON's types, without shared sub-objects: an alias yields a copy.
 """
 
+import json
 import re
 from collections.abc import Callable
 from functools import partial
@@ -64,6 +65,16 @@ def load_all(
     ``checkpoint`` is called after each step of the parser.
     """
     return _documents(text, _Builder(None, resolve, tagged), checkpoint)
+
+
+def decode(data: bytes, errors: str = "strict") -> str:
+    """Return the text of a YAML or JSON stream, for a caller that searches or splits it. ``load`` takes the bytes.
+
+    Raises:
+        UnicodeDecodeError: it is in none of YAML's encodings.
+
+    """
+    return data.decode(json.detect_encoding(data), errors)
 
 
 def _documents(text: str | bytes, builder: "_Builder", checkpoint: Callable[[], None] | None = None) -> list[Any]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from sextant.foundation import _presence
+from sextant.foundation._encodings import EncodingError, read_text
 from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime._config import version1
@@ -44,8 +45,9 @@ def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject
     ``seen`` holds the files that are already being read, which breaks import cycles.
     """
     try:
-        data = path.read_bytes()
-        document = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
+        document = tomllib.loads(read_text(path))
+    except EncodingError as error:
+        raise ConfigError(str(error)) from error
     except (OSError, ValueError) as error:
         raise ConfigError(f"failed to load TOML from {path}: {error}") from error
     seen |= {path.resolve()}

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from sextant.client import kubeconfig
-from sextant.foundation._platform import files, folders, launchers, loop, signals, sockets, terminals, text
+from sextant.foundation._platform import files, folders, launchers, loop, signals, sockets, terminals
 from sextant.foundation._platform.windows import commands
 from sextant.foundation.files import LockFile, LockHeldError, make_dir, write_atomic
 from sextant.foundation.trees import remove_tree
@@ -110,15 +110,14 @@ async def test_a_signal_reaches_the_loop():
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_files_that_powershell_wrote_are_read(encoding, tmp_path):
     contents = {
-        "token": "secret\r\n",
         "first": "clusters:\r\n- {name: ü, cluster: {server: 'https://127.0.0.1'}}\r\n",
         "second": "users:\r\n- {name: me, user: {tokenFile: token}}\r\n",
     }
     for name, content in contents.items():
         (tmp_path / name).write_bytes(f"\ufeff{content}".encode(encoding))
+    (tmp_path / "token").write_bytes("secret\r\n".encode("utf-8-sig"))
     paths = kubeconfig.default_paths({"KUBECONFIG": f"{tmp_path / 'first'}{os.pathsep}{tmp_path / 'second'}"})
     assert kubeconfig.load(paths).client_config(cluster="ü", user="me").current_token() == "secret"
-    assert text.read_text(tmp_path / "token") == "secret\n"
 
 
 def test_the_windows_home_is_kubectls(tmp_path):

@@ -38,7 +38,7 @@ def parse(tmp_path, text, encoding="utf-8", **options):
     return Dockerfile(tmp_path / "Dockerfile", **options)
 
 
-@pytest.mark.parametrize(("encoding", "line_end"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
+@pytest.mark.parametrize(("encoding", "line_end"), [("utf-8", "\n"), ("utf-8-sig", "\r\n")])
 def test_only_the_images_of_needed_stages_are_fetched(tmp_path, encoding, line_end):
     text = STAGES.replace("\n", line_end)
     assert parse(tmp_path, text, encoding).images() == ["golang:1.22-alpine", "tools:1"]

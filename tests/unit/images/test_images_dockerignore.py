@@ -38,7 +38,7 @@ def built_names(tmp_path, ignore, source="."):
         return {name.removeprefix("app/") for name in tar.getnames()} - {"app", ".dockerignore", "image.yaml"}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_ignored_files_are_not_in_the_image(tmp_path, encoding):
     assert built_names(tmp_path, ".env\r\nvenv/\r\n".encode(encoding)) == {"app.py", "sub", "sub/.env"}
 

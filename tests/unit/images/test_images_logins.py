@@ -119,7 +119,7 @@ async def test_a_helper_that_fails_is_named(registry, tmp_path, caplog, answer, 
 
 async def test_forms_of_the_file(registry, tmp_path):
     auths = {"https://GHCR.io:443": {"auth": "YTpiYw"}, "ghcr.io": {}, "ghcr.io/team": {"auth": "dDp1"}}
-    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}), "utf-16")
+    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}), "utf-8-sig")
     logins = [await access.user_access().login("ghcr.io", path) for path in ("teams/app", "team/app")]
     assert logins == [Credentials("a", "bc"), Credentials("t", "u")]
     (tmp_path / "config.json").write_text("\n")

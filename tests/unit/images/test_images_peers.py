@@ -51,7 +51,7 @@ async def test_what_cosign_signs_is_accepted(served, form, flag):
 async def test_cosign_accepts_what_is_signed_here(served, form, flag):
     image = await served.push()
     await served.run("cosign", "generate-key-pair")
-    (served.root / "predicate.json").write_text(json.dumps(PROVENANCE), "utf-16")
+    (served.root / "predicate.json").write_text(json.dumps(PROVENANCE), "utf-8-sig")
     await sextant("image", "sign", "--key=cosign.key", "--form", form, image)
     assert image.digest in await served.run("cosign", "verify", *VERIFY, flag, image)
     await sextant("image", "attest", "--key=cosign.key", "--form", form, *ATTEST, image)

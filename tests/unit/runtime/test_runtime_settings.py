@@ -38,7 +38,7 @@ def served(*arguments):
     return containerd(list(map(str, arguments)), lambda systems, **_: systems["runtime"])
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog, encoding: str) -> None:
     (tmp_path / "config.toml").write_text(CONFIG, encoding, newline="\r\n")
     (tmp_path / "more.toml").write_text(

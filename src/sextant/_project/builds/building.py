@@ -27,6 +27,7 @@ from sextant._project.sources.watching import CONFLICT_SUFFIX, Snapshot, snapsho
 from sextant._project.trust.build_grants import granted_ssh, may_use_logins, with_copied_keys
 from sextant._project.trust.sandbox import BuildSandbox
 from sextant.foundation import _presence
+from sextant.foundation._encodings import decode_text
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._network import NetworkGrants, asks_for_host_network, downloads_from_loopback
@@ -42,7 +43,6 @@ from sextant.images.building.python import PACKAGES, bytecode_of, pip_command, s
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe, load_recipe
 from sextant.images.building.steps import UNCONFINED, BuildError, Launcher, run_step
 from sextant.images.local import LocalImage, load_image
-from sextant.images.oci.documents import as_utf8
 from sextant.wire.trust import system_roots
 
 _APP = "/app"
@@ -157,7 +157,7 @@ def parse_dockerfile(source: Source, options: BuildOptions, boundary: Boundary =
     if source.kind is BuildKind.GENERATED:
         return Dockerfile(source.directory, arguments, text=generated_dockerfile(source, options).text)
     path = _dockerfile_of(source)
-    text = source.dockerfile_text or as_utf8(boundary.read(path)).decode(errors="surrogateescape")
+    text = source.dockerfile_text or decode_text(boundary.read(path), path, "surrogateescape")
     target = options.target or source.target
     text = text or "\n"  # "" would read it again
     return Dockerfile(path, arguments, target, source.substitutes, text, source.contexts)

@@ -19,11 +19,10 @@ from sextant._project.workloads.files import is_compose_file
 from sextant._project.workloads.implied_builds import add_implied_builds
 from sextant._project.workloads.translation import Translation, translate_model
 from sextant.client._apply.manifests import parse_manifests
-from sextant.foundation import _presence
+from sextant.foundation import _presence, yamlio
 from sextant.foundation.errors import SextantError
-from sextant.images.oci.documents import as_utf8
 
-_TOP_LEVEL_KEY = re.compile(rb"^(\w+)[ \t]*:", re.MULTILINE)
+_TOP_LEVEL_KEY = re.compile(r"^(\w+)[ \t]*:", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,8 +190,8 @@ def _looks_like_compose(path: Path) -> bool:
     if is_compose_file(path) or not _presence.is_file(path):
         return is_compose_file(path)
     with path.open("rb") as stream:
-        keys = set(_TOP_LEVEL_KEY.findall(as_utf8(stream.read(MAX_FILE_BYTES))))
-    return b"apiVersion" not in keys and bool(keys & {b"services", b"include"})
+        keys = set(_TOP_LEVEL_KEY.findall(yamlio.decode(stream.read(MAX_FILE_BYTES), "replace")))
+    return "apiVersion" not in keys and bool(keys & {"services", "include"})
 
 
 def _builds_only(root: Path, models: _Models) -> tuple[Translation, list[ComposeBuild], str]:

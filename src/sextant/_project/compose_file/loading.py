@@ -18,7 +18,6 @@ from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.env_samples import uncopied_sample
 from sextant.cluster._taken_files import with_reclaim_advice
 from sextant.foundation import _presence
-from sextant.foundation._encodings import as_utf8
 from sextant.foundation.jsonio import JSONObject
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -57,7 +56,8 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
     # Projects without Compose have .env files too, in other dialects and as links to anywhere.
     if dot_env.is_file() and boundary.contains(dot_env) and os.access(dot_env, os.R_OK):
         with dot_env.open("rb") as stream:
-            if b"COMPOSE_FILE" in as_utf8(stream.read(MAX_FILE_BYTES)):
+            # A file in the wrong encoding that names the variable is reported, not passed over.
+            if b"COMPOSE_FILE" in stream.read(MAX_FILE_BYTES).replace(b"\0", b""):
                 variables = _Loader(boundary, environment).variables([dot_env], environment)
     if names := variables.get("COMPOSE_FILE"):
         return [directory / name for name in names.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)]
@@ -218,7 +218,7 @@ class _Loader:
     def _parse(self, file: Path, named_at: Location | None = None) -> list[JSONObject]:
         if file not in self._parsed:
             self._require(file, "the Compose file", named_at)
-            self._parsed[file] = parse_documents(as_utf8(self._boundary.read(file)), self._location(file))
+            self._parsed[file] = parse_documents(self._boundary.read(file), self._location(file))
         return self._parsed[file]
 
     def _project_name(self, files: list[Path], variables: Mapping[str, str], default: str) -> str:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
-from sextant.foundation._encodings import as_utf8
+from sextant.foundation._encodings import EncodingError, decode_text
 
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _REFERENCE = re.compile(rf"\$(?:\$|({_NAME})|\{{)")
@@ -18,6 +18,7 @@ _ASSIGNMENT = re.compile(
     r"""[ \t]*(?:#[^\n]*)?(?:\n|\Z)""",
     re.DOTALL,
 )
+_UNDECODED = re.compile("[\udc80-\udcff]")
 _SKIPPED = re.compile(r"(?:\s|#[^\n]*)*")
 _ESCAPES = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True)) | {"$": "$$"}
 _MAX_NESTING = 20
@@ -96,7 +97,7 @@ def read_env_file(
 
     A name in a value is looked up in ``variables``, then in the lines above it, then in those of ``earlier`` files.
     """
-    text = as_utf8(boundary.read(file)).decode(errors="replace").replace("\r\n", "\n")
+    text = _read(file, boundary)
     values: dict[str, str] = {}
     known, position, length = {**(earlier or {}), **variables}, 0, 0
     while (skipped := _SKIPPED.match(text, position)) and (position := skipped.end()) < len(text):
@@ -126,8 +127,17 @@ def _assigned_value(match: re.Match[str], variables: Mapping[str, str], unset: s
     return variables.get(match["name"])
 
 
+def _read(file: Path, boundary: Boundary) -> str:
+    """Return the text of an environment file, which must be UTF-8 outside its comment lines."""
+    lines = decode_text(boundary.read(file), file, "surrogateescape").replace("\r\n", "\n").split("\n")
+    for number, line in enumerate(lines, 1):
+        if _UNDECODED.search(line) and not line.lstrip().startswith("#"):
+            raise EncodingError(file, f"line {number} has other bytes")
+    return _UNDECODED.sub("\ufffd", "\n".join(lines))
+
+
 def read_raw_env_file(file: Path, variables: Mapping[str, str], boundary: Boundary = UNBOUNDED) -> dict[str, str]:
     """Return the variables of an ``env_file`` with ``format: raw``, in which quotes and ``$`` mean nothing."""
-    lines = as_utf8(boundary.read(file)).decode(errors="replace").replace("\r\n", "\n").split("\n")
+    lines = _read(file, boundary).split("\n")
     entries = (line.lstrip().partition("=") for line in lines if line.strip() and not line.lstrip().startswith("#"))
     return {key: value if equals else variables[key] for key, equals, value in entries if equals or key in variables}

@@ -13,7 +13,6 @@ from sextant._project.sources.boundary import Boundary
 from sextant.foundation import _presence, yamlio
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 
 FILE_NAME = ".sextant-files.yaml"
 
@@ -31,7 +30,7 @@ class Declarations:
         self._folder = folder
         file = folder / FILE_NAME
         try:
-            text = as_utf8(Boundary.of(folder).read(file)) if _presence.exists(file) else b""
+            text = Boundary.of(folder).read(file) if _presence.exists(file) else b""
             document = msgspec.convert(yamlio.load(text) or {}, _Document)
             self._data = DockerIgnore(folder, document.data)
             self._disposable = DockerIgnore(folder, document.disposable)

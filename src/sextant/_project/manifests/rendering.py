@@ -11,7 +11,7 @@ from sextant._project.manifests.private_copies import copy_chart, copy_kustomiza
 from sextant._project.manifests.workloads import describe
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.named_paths import KUSTOMIZATIONS, check_chart, check_kustomization
-from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_metadata import text_to_search
 from sextant._project.sources.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.api._helm_hooks import hook_events
 from sextant.client._apply.manifests import SUFFIXES, Manifest, parse_manifests
@@ -19,7 +19,6 @@ from sextant.foundation import _presence, yamlio
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
-from sextant.images.oci.documents import as_utf8
 
 _FOLDERS = ("k8s", "kubernetes", "kube", "manifests", "deploy", "deployment", "helm", "chart", "charts", "kustomize")
 _OVERLAYS = ("local", "dev", "development")
@@ -72,7 +71,7 @@ def _is_rendered(folder: Path) -> bool:
 def _is_manifest(file: Path) -> bool:
     if file.suffix not in SUFFIXES or file.name.startswith(".") or not _presence.is_file(file):
         return False
-    text = as_utf8(file.read_bytes())
+    text = yamlio.decode(file.read_bytes(), "replace").encode()
     version = _API_VERSION.search(text) or _flow_api_version(text)
     if not version or b"kind" not in text:
         return False
@@ -122,7 +121,7 @@ def _without_sources(place: Path, files: Snapshot) -> Snapshot:
     naming = {path for path in files if path.name in KUSTOMIZATIONS}
     if place / "Chart.yaml" in files:
         naming |= {path for path in files if path.is_relative_to(place / "templates")}
-    texts = (text_of(path) for path in naming if not path.is_symlink())
+    texts = (text_to_search(path) for path in naming if not path.is_symlink())
     named = {word for text in texts for word in re.findall(r"[\w.@+-]+", text)}
     return {
         path: state
@@ -153,7 +152,7 @@ def find_missing_input(place: Path, boundary: Boundary) -> str:
 def is_only_downloads(place: Path, boundary: Boundary) -> bool:
     """Whether ``place`` is a kustomization that installs files from URLs as they are."""
     files = [boundary.check(place / name, "the file") for name in KUSTOMIZATIONS if _presence.is_file(place / name)]
-    document = next((one for file in files for one in yamlio.load_all(text_of(file))), None)
+    document = next((one for file in files for one in yamlio.load_all(boundary.read(file))), None)
     if not isinstance(document, dict) or document.keys() - {"apiVersion", "kind", "metadata", "namespace", "resources"}:
         return False
     resources = document.get("resources")
@@ -162,8 +161,10 @@ def is_only_downloads(place: Path, boundary: Boundary) -> bool:
 
 def _entries(file: Path, key: str, boundary: Boundary) -> list[JSONObject]:
     """Return the mappings in a top-level list of a YAML file, which may be absent."""
+    if not _presence.is_file(boundary.check(file, "the file")):
+        return []
     try:
-        documents = yamlio.load_all(text_of(boundary.check(file, "the file")))
+        documents = yamlio.load_all(boundary.read(file))
     except yamlio.YAMLError as error:
         raise DevError(f"error parsing {file}: {error}") from error
     lists = (one[key] for one in documents if isinstance(one, dict) and isinstance(one.get(key), list))

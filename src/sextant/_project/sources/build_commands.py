@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant.foundation._encodings import searchable_text
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerfile import find_dockerfile
-from sextant.images.oci.documents import as_utf8
 
 _MAX_FILE_BYTES = 1 << 18
 _MAX_COMMAND_LENGTH = 2000
@@ -78,7 +78,7 @@ def _are_for_development(names: list[str]) -> bool:
 def _project_scripts(root: Path, boundary: Boundary) -> Iterator[tuple[Path, str]]:
     for file in sorted(file for file in root.iterdir() if _FILE_NAME.fullmatch(file.name)):
         try:
-            text = as_utf8(boundary.read(file, _MAX_FILE_BYTES)).decode(errors="replace")
+            text = searchable_text(boundary.read(file, _MAX_FILE_BYTES))
         except OSError, OutsideProjectError:  # the project does not need the file
             continue
         for script in _scripts(file, re.sub(r"\\\n", " ", text.replace("\r\n", "\n"))):

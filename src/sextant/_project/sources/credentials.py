@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
 
-from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_metadata import text_of, text_to_search
 from sextant._project.sources.watching import CONFLICT_SUFFIX
+from sextant.foundation import yamlio
 from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 
 _CREDENTIALS = re.compile(
@@ -42,7 +43,7 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
         return True
     name = _COPY_SUFFIX.sub("", file.name)
     is_pem = file.suffix in PEM_SUFFIXES and not file.is_symlink() and os.access(file, os.R_OK)
-    if is_credential_file(name) or (is_pem and "PRIVATE KEY-----" in text_of(file)):
+    if is_credential_file(name) or (is_pem and "PRIVATE KEY-----" in text_to_search(file)):
         return True
     is_own_npmrc = file.name == ".npmrc" and file.parent == directory  # a generated Dockerfile has a rule for it
     if is_own_npmrc or _SOURCE_SUFFIX.fullmatch(file.suffix):
@@ -62,12 +63,12 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
 @lru_cache(maxsize=1 << 16)
 def _has_secret_content(file: Path, _version: tuple[int, ...]) -> bool:
     """Read a file once for each version of it, since a watched folder is scanned again and again."""
-    return _SECRET_CONTENT.search(text_of(file)) is not None
+    return _SECRET_CONTENT.search(text_to_search(file)) is not None
 
 
 @lru_cache(maxsize=1 << 10)
 def _is_text(file: Path, _version: tuple[int, ...]) -> bool:
-    return "\0" not in text_of(file)
+    return "\0" not in yamlio.decode(file.read_bytes(), "replace")  # a shell on Windows may have written UTF-16
 
 
 def is_credential_file(name: str) -> bool:

@@ -100,7 +100,7 @@ def check_kustomization(folder: Path, boundary: Boundary) -> list[Path]:
 
 def _kustomization_roots(file: Path) -> Iterator[str]:
     try:
-        documents = yamlio.load_all(text_of(file))
+        documents = yamlio.load_all(file.read_bytes()) if _presence.is_file(file) else []
     except yamlio.YAMLError as error:
         raise DevError(f"error parsing {file}: {error}") from error
     for document in (document for document in documents if isinstance(document, dict)):

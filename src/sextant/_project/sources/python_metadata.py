@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant.foundation import _presence
+from sextant.foundation._encodings import decode_text, searchable_text
 from sextant.foundation.deferred import DeferredModule
 from sextant.images.building.recipe import read_toml
-from sextant.images.oci.documents import as_utf8
 
 if TYPE_CHECKING:
     from packaging import markers as pep508
@@ -28,8 +28,13 @@ _COMMENT = re.compile(r"(^|\s)#.*")
 
 
 def text_of(file: Path, boundary: Boundary = UNBOUNDED) -> str:
-    """Return a file's text whatever its Unicode encoding; "" if it does not exist."""
-    return as_utf8(boundary.read(file)).decode(errors="replace") if _presence.is_file(file) else ""
+    """Return a file's text, with stray bytes replaced; "" if it does not exist."""
+    return decode_text(boundary.read(file), file, "replace") if _presence.is_file(file) else ""
+
+
+def text_to_search(file: Path, boundary: Boundary = UNBOUNDED) -> str:
+    """Return a file's ``searchable_text``; "" if it does not exist. Unlike ``text_of``, it refuses no content."""
+    return searchable_text(boundary.read(file)) if _presence.is_file(file) else ""
 
 
 def lines_of(value: Any) -> list[str]:

@@ -19,7 +19,7 @@ from packaging.version import Version
 
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, Boundary
-from sextant._project.sources.python_metadata import lines_of, project_table, text_of
+from sextant._project.sources.python_metadata import lines_of, project_table, text_of, text_to_search
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.recipe import read_toml
 
@@ -157,7 +157,7 @@ class PythonProject:
         """
         if self._command:
             return self._command
-        if web := re.search(r"^web:\s*(\S.*)", self._text("Procfile"), re.MULTILINE):
+        if web := re.search(r"^web:\s*(\S.*)", self._settings("Procfile"), re.MULTILINE):
             return self._procfile_command(web[1].strip())
         scripts = list((self._project.get("scripts") or self._poetry.get("scripts") or {}).values())
         if len(scripts) == 1 and isinstance(scripts[0], str):
@@ -172,7 +172,7 @@ class PythonProject:
             return self._file_command(main)
         if manage:
             return ["python3", manage, "runserver", "--noreload", f"{_ALL_ADDRESSES}:{PORT}"]
-        if app := re.search(r"""^(?:export )?FLASK_APP=["']?([^\s"']+)""", self._text(".flaskenv"), re.MULTILINE):
+        if app := re.search(r"""^(?:export )?FLASK_APP=["']?([^\s"']+)""", self._settings(".flaskenv"), re.MULTILINE):
             return self._flask_command(app[1])
         return next(filter(None, map(self._server_command, self._modules())), []) or self._documented_command()
 
@@ -277,7 +277,7 @@ class PythonProject:
             if not (files := lines_of(self._setuptools.get("dynamic", {}).get("dependencies", {}).get("file"))):
                 cause = "has dynamic dependencies, or a Pipfile with several indexes"
                 raise DevError(f"{self.directory} {cause}: add a Dockerfile or a requirements.txt")
-            requirements = [line for name in files for line in lines_of(self._text(name))]
+            requirements = [line for name in files for line in lines_of(self._settings(name))]
         if self._uv.get("sources") and not (self.directory / "uv.lock").exists():
             raise self._unsupported("pyproject.toml has [tool.uv.sources] but there is no uv.lock")
         return {"requirements": "\n".join(requirements), "constraints": "\n".join(self._pins())} if requirements else {}
@@ -287,7 +287,7 @@ class PythonProject:
         return self._with_includes(name, {})
 
     def _with_includes(self, name: str, found: dict[str, str]) -> dict[str, str]:
-        found[name] = text = self._text(name)
+        found[name] = text = self._settings(name)
         for included in _INCLUDE.findall(text):
             if (path := os.path.normpath(Path(name).parent / included)) not in found and "://" not in included:
                 self._with_includes(path, found)
@@ -357,6 +357,11 @@ class PythonProject:
         return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
 
     def _text(self, name: str) -> str:
+        """Return the text of a file that is only searched for hints."""
+        return text_to_search(self.boundary.check(self.directory / name, "the file"), self.boundary)
+
+    def _settings(self, name: str) -> str:
+        """Return the text of a file whose content goes into the image or its command."""
         return text_of(self.boundary.check(self.directory / name, "the file"), self.boundary)
 
 

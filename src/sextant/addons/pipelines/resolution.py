@@ -20,7 +20,6 @@ from sextant.client.rest import WriteOptions
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError, ImageError
-from sextant.images.oci.documents import as_utf8
 from sextant.images.oci.manifest import Manifest, parse_manifest
 from sextant.images.oci.reference import parse_reference
 
@@ -127,7 +126,7 @@ async def _from_git(cluster: Cluster, run: JSONObject, resource: ResourceType, p
         login = f"git:{token.decode(errors='replace').strip()}"
     remote, path = GitRemote(params["url"], egress_policy(cluster.client), login), params["pathInRepo"]
     data, commit = await remote.read(params.get("revision") or "main", path, MAX_BUNDLED_BYTES)
-    document = yamlio.load(as_utf8(data))
+    document = yamlio.load(data)
     checked = await _validated(cluster, run, resource, document)
     name = document["metadata"].get("name") if isinstance(document.get("metadata"), dict) else ""
     if not isinstance(name, str) or not OBJECT_NAME.fullmatch(name):

@@ -5,6 +5,7 @@ import binascii
 import csv
 import hashlib
 import hmac
+import io
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, unauthorized
 from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.request.user import UserInfo
+from sextant.foundation._encodings import read_text
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
@@ -64,7 +66,7 @@ class StaticTokens:
 
         """
         users: dict[str, UserInfo] = {}
-        with path.open(newline="", encoding="utf-8-sig") as file:
+        with io.StringIO(read_text(path), newline="") as file:
             for number, row in enumerate(csv.reader(file), start=1):
                 if not row:
                     continue

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sextant.apiserver.configfiles import ConfigFile, read_section
-from sextant.foundation._platform.text import read_text
+from sextant.foundation._encodings import read_text
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.basic_auth import basic_header

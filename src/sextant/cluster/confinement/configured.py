@@ -21,7 +21,6 @@ from sextant.cluster.confinement.declarations import (
 from sextant.cluster.confinement.undeclared import guessed_declaration
 from sextant.foundation import yamlio
 from sextant.foundation.path_access import PathAccess
-from sextant.images.oci.documents import as_utf8
 
 _LISTENERS = re.compile(r"(.*\.)?(\w*port|\w*address|endpoint)")
 _LOCAL_PORT = re.compile(r"(?:(?:localhost|[0-9.]*|\[[0-9a-f:]*\]):)?([0-9]{1,4})")
@@ -213,7 +212,7 @@ def _values(file: Path, prefix: str) -> Iterator[tuple[str, str]]:
     Keys begin with ``prefix``, and do not include list indexes.
     """
     try:
-        pending: list[tuple[str, object]] = [(prefix, yamlio.load(as_utf8(file.read_bytes()), []))]
+        pending: list[tuple[str, object]] = [(prefix, yamlio.load(file.read_bytes(), []))]
     except OSError, yamlio.YAMLError, UnicodeError:
         return  # it names nothing; the system itself reports what is wrong with the file
     for _ in range(_MAX_VALUES):

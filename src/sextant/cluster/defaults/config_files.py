@@ -17,7 +17,6 @@ from sextant.foundation.errors import ConfigError
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.fingerprints import code_fingerprint
 from sextant.foundation.jsonio import JSONObject
-from sextant.images.oci.documents import as_utf8
 
 ALERTS_FILE = Path(__file__).with_name("alerts.yaml")
 
@@ -195,7 +194,7 @@ def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
 
 def _missing_verification(layout: Layout, settings: ClusterSettings) -> JSONObject:
     try:
-        config = yamlio.load(as_utf8(_presence.read_settings(layout.root / "telemetry.yaml") or b""), [])
+        config = yamlio.load(_presence.read_settings(layout.root / "telemetry.yaml") or b"", [])
     except ConfigError, yamlio.YAMLError, UnicodeError:  # the collector says what is wrong with it, and does not start
         return {}
     processor = yamlio.load(_pod_processor(layout, settings))["k8s_attributes"]

@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from sextant.foundation._encodings import read_text
 from sextant.foundation.errors import SextantError
 from sextant.foundation.extras import import_extra
-from sextant.images.oci.documents import as_utf8
 
 _HEADERS = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----")
 _PUBLIC_KEYS = ("age1", "ssh-ed25519 ", "ssh-rsa ")
@@ -49,7 +49,8 @@ def parse_recipients(recipients: Sequence[str]) -> list[Any]:
 
 def read_identities(file: Path) -> list[Any]:
     """Read the private keys in a file of age-keygen, or an SSH key without a passphrase."""
-    pyrage, text = import_extra("pyrage", "age"), as_utf8(file.read_bytes()).decode(errors="replace")
+    pyrage = import_extra("pyrage", "age")
+    text = read_text(file, "replace")
     lines = [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]
     try:
         if lines and lines[0].startswith("-----BEGIN"):

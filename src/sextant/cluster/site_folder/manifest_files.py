@@ -9,8 +9,8 @@ import orjson
 
 from sextant.client._apply.manifests import SUFFIXES, ManifestError, parse_manifests
 from sextant.cluster.site_folder.folders import MANIFESTS, Listing, Stamp, printable
+from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
-from sextant.images.oci.documents import as_utf8
 
 SKIP_SUFFIX: Final = ".skip"
 MAX_FILE_BYTES: Final = 64 << 20
@@ -68,7 +68,7 @@ class ManifestFiles:
         data = (self._folder / name).read_bytes()
         if len(data) != stamp[0]:
             return f"{label} is being written"
-        if not as_utf8(data).strip():  # what a full disk, a power cut or a failed generator leaves
+        if not yamlio.decode(data, "replace").strip():  # what a full disk, a power cut or a failed generator leaves
             return f"{label} is empty: delete it if its objects are to go"
         try:
             return [_wanted(label, manifest.obj) for manifest in parse_manifests(label, data)]

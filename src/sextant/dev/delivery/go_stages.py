@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from sextant._project.errors import DevError
 from sextant._project.sources.credentials import PEM_SUFFIXES, holds_credentials
 from sextant._project.sources.languages.go import BUILD_IGNORED, MAIN_PACKAGE
-from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_metadata import text_to_search
 from sextant.dev.delivery.listening import expect_port
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import RECIPE, Choices, Stages
@@ -30,7 +30,9 @@ _SERVER_NAMES = ("server", "api", "web", "app")
 def sources(repository: Repository) -> dict[str, str]:
     """Return the texts of the files that programs are built from, by their names; those of main packages first."""
     names = (name for name in repository.files if name.endswith(".go") and not _NOT_BUILT.search(name))
-    texts = [(name, text) for name in names if not BUILD_IGNORED.search(text := text_of(repository.checkout / name))]
+    texts = [
+        (name, text) for name in names if not BUILD_IGNORED.search(text := text_to_search(repository.checkout / name))
+    ]
     return dict(sorted(texts, key=lambda pair: not MAIN_PACKAGE.search(pair[1])))
 
 
@@ -61,7 +63,7 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
 
 async def _obstacle(repository: Repository) -> str:
     """Return why the steps' image, which has this machine's Go and no C compiler, cannot compile the module; or ""."""
-    wanted = re.search(r"^go\s+([0-9.]+)", text_of(repository.checkout / "go.mod"), re.MULTILINE)
+    wanted = re.search(r"^go\s+([0-9.]+)", text_to_search(repository.checkout / "go.mod"), re.MULTILINE)
     if wanted and (go := find_program("go")):
         own = re.search(rb"[0-9.]+", (await run_program(go, "env", "GOVERSION", env={"GOTOOLCHAIN": "local"})).out)
         if own and _version(wanted[1]) > _version(own[0].decode()):
@@ -106,7 +108,7 @@ def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
         stages.recipe["workdir"] = _WORKDIR
         stages.notes.append(f"the image also gets {', '.join(data)}, which the sources name: see {RECIPE}")
     if dockerfile := find_dockerfile(repository.checkout):  # even if it is not built, it knows the program
-        texts[dockerfile.name] = "\n".join(f"port {port}" for port in _EXPOSE.findall(text_of(dockerfile)))
+        texts[dockerfile.name] = "\n".join(f"port {port}" for port in _EXPOSE.findall(text_to_search(dockerfile)))
     expect_port(stages, choices.named_command | texts)
 
 

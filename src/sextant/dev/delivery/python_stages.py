@@ -11,7 +11,7 @@ from pathlib import Path
 from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, OutsideProjectError
 from sextant._project.sources.languages.ports import LOOPBACK, listening_addresses
-from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_metadata import text_to_search
 from sextant._project.sources.python_project import NO_COMMAND, PORT, PythonProject
 from sextant.addons.pipelines.model.variables import Value
 from sextant.dev.delivery.dependencies import install_dependencies
@@ -64,7 +64,7 @@ def sources(repository: Repository) -> dict[str, str]:
     """Return the texts of the application's modules by their names: gunicorn's settings, then from the top down."""
     names = (name for name in _modules(repository) if not _TEST_FILE.fullmatch(name))
     ordered = sorted(names, key=lambda name: ("gunicorn" not in name, name.count("/")))
-    return {name: text_of(repository.checkout / name) for name in ordered}
+    return {name: text_to_search(repository.checkout / name) for name in ordered}
 
 
 def _modules(repository: Repository) -> list[str]:
@@ -147,9 +147,9 @@ async def _run_preflight(
 def _tests(repository: Repository) -> tuple[dict[str, Value], list[str]]:
     """Return the parameters of the task that runs the tests, and the tools that it needs."""
     directory, pytest = repository.checkout, ["python", "-m", "pytest", "-q"]
-    texts = {name: text_of(directory / name) for name in _modules(repository) if _TEST_FILE.fullmatch(name)}
+    texts = {name: text_to_search(directory / name) for name in _modules(repository) if _TEST_FILE.fullmatch(name)}
     files = [name for name, text in texts.items() if _HAS_TESTS.search(text)]
-    evidence = "\n".join([*texts.values(), *(text_of(directory / name) for name in _PYTEST_SETTINGS)])
+    evidence = "\n".join([*texts.values(), *(text_to_search(directory / name) for name in _PYTEST_SETTINGS)])
     tools = ["pytest", *(tool for tool, sign in _TEST_TOOLS.items() if re.search(sign, evidence))]
     manage = PythonProject(directory).django_script()
     if manage and "pytest-django" not in tools and not (directory / "conftest.py").exists():
@@ -174,7 +174,7 @@ def _command(directory: Path, choices: Choices) -> list[str]:
 def _require_program(command: list[str], site: Path, directory: Path) -> None:
     """Raise unless the image will have what the command starts: Python, or a program of a dependency."""
     program = "uvicorn" if command[1:3] == ["-m", "uvicorn"] else command[0]
-    is_script = "/" in program and "python" in text_of(directory / program).partition("\n")[0]
+    is_script = "/" in program and "python" in text_to_search(directory / program).partition("\n")[0]
     if program not in ("python", "python3") and not is_script and not (site / "bin" / Path(program).name).exists():
         raise DevError(
             f"the project is started by {program}, which no dependency installs, and the image has no shell: "

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from sextant.foundation._encodings import decode_text
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 
 MAX_BYTES = 16 << 20
 """The size of the largest Dockerfile, as in BuildKit."""
@@ -19,9 +19,9 @@ _SPACED_HEREDOC_OR_WORD = re.compile(rf"(\d*<<)[ \t]+(?!-)({WORD.pattern})|{WORD
 
 
 def read_text(file: Path) -> str:
-    """Return a Dockerfile's text, whatever its encoding."""
+    """Return a Dockerfile's text. As in Docker, bytes that are not UTF-8 are kept."""
     check_size(file.stat().st_size, file)
-    return as_utf8(file.read_bytes()).decode(errors="surrogateescape")
+    return decode_text(file.read_bytes(), file, "surrogateescape")
 
 
 def check_size(size: int, file: Path) -> None:

@@ -43,14 +43,13 @@ from sextant.images.building._yarn_settings import YARN_FILE
 from sextant.images.building.buildah_dialect import KEEPS_VOLUME_WRITES, BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
+from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file, read_lines
 from sextant.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers, storage_has_image
 from sextant.images.building.rlimits import ulimit_options
 from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.images.building.tool_settings import MOUNT_POINT
 from sextant.images.errors import CodedError, InvalidArgumentError, UnavailableError
 from sextant.images.local import LocalImage, load_image
-from sextant.images.oci.documents import as_utf8
 from sextant.images.oci.manifest import (
     OCI_MANIFEST,
     Descriptor,
@@ -158,10 +157,10 @@ async def build_dockerfile(
     with work_directory(cache.root, prefix=WORK_PREFIX) as name:
         work = Path(name)
         # Every builder looks for the ignore file beside the Dockerfile that it is given.
+        if ignored is None and (ignore_file := find_ignore_file(context, dockerfile.path)):
+            ignored = read_lines(ignore_file)
         if ignored is not None:
-            (work / IGNORE_FILE).write_text("\n".join(ignored), errors="surrogateescape")
-        elif ignore_file := find_ignore_file(context, dockerfile.path):
-            (work / IGNORE_FILE).write_bytes(as_utf8(ignore_file.read_bytes()))
+            (work / IGNORE_FILE).write_text("\n".join(ignored), encoding="utf-8", errors="surrogateescape")
         request = Request(dockerfile, context, work, secrets, roots, with_logins, network)
         if isinstance(buildkit, BuildKit) or program == "buildah":
             return await _build_on_own_bases(request, program, buildkit, cache, state)

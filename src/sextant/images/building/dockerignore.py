@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from sextant.foundation import _presence
+from sextant.foundation._encodings import read_text
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 
 FILE_NAME = ".dockerignore"
 _MEMBER = r"(?:\\.|[^\\\]-])"
@@ -42,7 +42,7 @@ class DockerIgnore:
     def load(cls, context: Path, file: Path | None = None) -> "DockerIgnore":
         """Read ``file``, by default the build context's ``.dockerignore``. If there is none, nothing is excluded."""
         file = file or context / FILE_NAME
-        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if _is_there(file) else ())
+        return cls(context, read_lines(file) if _is_there(file) else ())
 
     @property
     def has_rules(self) -> bool:
@@ -66,6 +66,11 @@ class DockerIgnore:
         return absolute.removeprefix(prefix) if absolute.startswith(prefix) else ""
 
 
+def read_lines(file: Path) -> list[str]:
+    """Return the lines of an ignore file. Bytes that are not UTF-8 match the same bytes in file names."""
+    return read_text(file, "surrogateescape").split("\n")
+
+
 def _is_there(file: Path) -> bool:
     """Whether an ignore file exists. One that is a broken link is an error, or its secrets would enter the image."""
     if _presence.exists(file):
@@ -87,7 +92,7 @@ def rules_without(output: Path, context: Path, dockerfile: Path) -> list[str] | 
         return None
     file = find_ignore_file(context, dockerfile)
     name = re.sub(r"[\\*?\[]|^[!#]", r"\\\g<0>", str(output.resolve().relative_to(context.resolve())))
-    return [*(os.fsdecode(as_utf8(file.read_bytes())).split("\n") if file else ()), name]
+    return [*(read_lines(file) if file else ()), name]
 
 
 def _compile(pattern: str) -> re.Pattern[str]:

@@ -9,9 +9,9 @@ from typing import Annotated, Any
 import msgspec
 
 from sextant.foundation import _presence, yamlio
+from sextant.foundation._encodings import decode_text
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 
 SCRATCH = "scratch"
 _Absolute = Annotated[str, msgspec.Meta(pattern="^/")]
@@ -72,8 +72,8 @@ def has_recipe(directory: Path) -> bool:
 def read_toml(file: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> dict[str, Any]:
     """Parse a TOML file; return an empty dict if it does not exist."""
     try:
-        return tomllib.loads(as_utf8(read(file)).decode()) if _presence.exists(file) else {}
-    except (tomllib.TOMLDecodeError, UnicodeError) as problem:
+        return tomllib.loads(decode_text(read(file), file)) if _presence.exists(file) else {}
+    except tomllib.TOMLDecodeError as problem:
         raise InvalidArgumentError(f"{file}: {problem}") from problem
 
 
@@ -84,10 +84,10 @@ def load_recipe(place: Path, read: Callable[[Path], bytes] = Path.read_bytes) ->
     if file is None:
         raise InvalidArgumentError(f"{place} has no Dockerfile, image.yaml or pyproject.toml")
     try:
-        text = as_utf8(read(file)).decode()
-        document = _of_project(tomllib.loads(text)) if file.suffix == ".toml" else yamlio.load(text)
+        data = read(file)
+        document = _of_project(tomllib.loads(decode_text(data, file))) if file.suffix == ".toml" else yamlio.load(data)
         return msgspec.convert(document, Recipe), file.parent
-    except (msgspec.ValidationError, tomllib.TOMLDecodeError, yamlio.YAMLError, UnicodeError) as problem:
+    except (msgspec.ValidationError, tomllib.TOMLDecodeError, yamlio.YAMLError) as problem:
         raise InvalidArgumentError(f"{file}: {problem}") from problem
 
 

@@ -17,10 +17,10 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 from xml.etree import ElementTree as ET
 
 from sextant.foundation import _presence
+from sextant.foundation._encodings import decode_text, searchable_text
 from sextant.images.building._yarn_settings import YARN_FILE, may_mount_yarn_file, proxy_settings, registry_settings
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 from sextant.wire.http.proxies import split_proxy_url
 from sextant.wire.trust import names_roots, system_roots
 
@@ -147,20 +147,20 @@ def tool_settings(dockerfile: str, environment: Mapping[str, str], *, with_login
 def overriding_variables(context: Path, ignore: DockerIgnore) -> list[str]:
     """Return the variables that a build must not get, as they would get in the way of its own registry for Yarn."""
     names = [YARN_REGISTRY, *_YARN_PROXIES.values()] if has_yarn_registry(context, ignore) else []
-    if _has_line(context / ".yarnrc", rb'"?registry\b', ignore):
+    if _has_line(context / ".yarnrc", r'"?registry\b', ignore):
         names += [_YARN_1_SETTINGS, *_YARN_PROXIES.values()]
     return names
 
 
 def has_yarn_registry(context: Path, ignore: DockerIgnore) -> bool:
     """Whether a build gets a ``.yarnrc.yml`` with a default registry, which ``YARN_REGISTRY`` would override."""
-    return _has_line(context / ".yarnrc.yml", rb"""["']?npmRegistryServer["']?[ \t]*:""", ignore)
+    return _has_line(context / ".yarnrc.yml", r"""["']?npmRegistryServer["']?[ \t]*:""", ignore)
 
 
-def _has_line(file: Path, start: bytes, ignore: DockerIgnore) -> bool:
+def _has_line(file: Path, start: str, ignore: DockerIgnore) -> bool:
     if ignore.excludes(file) or not (file.is_file() and os.access(file, os.R_OK)):
         return False
-    return bool(re.search(b"^" + start, as_utf8(file.read_bytes()), re.MULTILINE))
+    return bool(re.search(f"^{start}", searchable_text(file.read_bytes()), re.MULTILINE))
 
 
 def _users_settings(file: Path) -> bytes | None:
@@ -173,7 +173,7 @@ def _users_settings(file: Path) -> bytes | None:
 
 
 def _assignments(*files: Path) -> dict[str, str]:
-    texts = (as_utf8(_users_settings(file) or b"").decode(errors="replace") for file in files)
+    texts = (decode_text(_users_settings(file) or b"", file, "replace") for file in files)
     pairs = re.findall(r"^[ \t]*([^\s#;=]+)[ \t]*=(.*)", "\n".join(texts), re.MULTILINE)
     return {key: value.strip().strip("\"'") for key, value in pairs}
 

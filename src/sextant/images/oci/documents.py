@@ -5,20 +5,20 @@ from typing import TypeVar
 
 import msgspec
 
-from sextant.foundation import _encodings
+from sextant.foundation._encodings import EncodingError, decode_text
 from sextant.images.errors import ImageError
 
 T = TypeVar("T")
 
 
 def decode(data: bytes, shape: type[T], place: str) -> T:
+    """Parse JSON as ``shape``. ``place`` names it in the ``ImageError`` for invalid data."""
     try:
-        return msgspec.json.decode(as_utf8(data), type=shape)
-    except (msgspec.DecodeError, UnicodeError, RecursionError) as problem:
+        return msgspec.json.decode(decode_text(data, place), type=shape)
+    except EncodingError as problem:
+        raise ImageError(str(problem)) from problem
+    except (msgspec.DecodeError, RecursionError) as problem:
         raise ImageError(f"{place}: {problem}") from problem
-
-
-as_utf8 = _encodings.as_utf8
 
 
 def from_base64(text: str, place: str) -> bytes:

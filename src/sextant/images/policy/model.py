@@ -12,7 +12,7 @@ from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.regex import Regex
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8, decode
+from sextant.images.oci.documents import decode
 from sextant.images.oci.reference import Reference, is_digest
 from sextant.images.remote.access import HUB_NAMES
 from sextant.images.signing.dsse import predicate_uri
@@ -208,7 +208,7 @@ def parse_policy(document: Any) -> Policy:
 def load_policies(file: Path) -> list[Policy]:
     """Read a YAML or JSON file of policies, or of lists of them as ``kubectl get`` prints."""
     try:
-        documents = [obj for obj in yamlio.load_all(as_utf8(file.read_bytes())) if obj is not None]
+        documents = [obj for obj in yamlio.load_all(file.read_bytes()) if obj is not None]
         if not documents:
             raise InvalidArgumentError("the file is empty; to have no policy, write `items: []`")  # noqa: TRY301
         lists = (

@@ -5,8 +5,8 @@ import re
 import stat
 from pathlib import Path
 
+from sextant.foundation._encodings import read_text
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8
 from sextant.wire.http.basic_auth import parse_basic_header
 from sextant.wire.http.passwords import PasswordVerifier
 
@@ -53,8 +53,9 @@ def _version_of(file: Path) -> tuple[int, ...] | None:
 
 
 def _read_hashes(file: Path) -> dict[bytes, str]:
+    content = read_text(file, "surrogateescape").encode(errors="surrogateescape")  # names are compared as bytes
     hashes = {}
-    for number, line in enumerate(map(bytes.strip, as_utf8(file.read_bytes()).splitlines()), 1):
+    for number, line in enumerate(map(bytes.strip, content.splitlines()), 1):
         if entry := _ENTRY.fullmatch(line):
             hashes[entry[1]] = entry[2].decode()
         elif line and not line.startswith(b"#"):

@@ -12,8 +12,8 @@ from urllib.parse import quote
 import orjson
 from packaging.utils import canonicalize_name
 
+from sextant.foundation._encodings import decode_text
 from sextant.images.errors import ImageError
-from sextant.images.oci.documents import as_utf8
 
 _OS_RELEASE = ("etc/os-release", "usr/lib/os-release")
 _DISTRIBUTORS = {"pypi": "Python Package Index", "npm": "npm registry", "cargo": "crates.io"}
@@ -173,7 +173,7 @@ def tells_of_packages(path: str, *, declared: bool) -> bool:
 
 def find_packages(files: Mapping[str, bytes]) -> list[Package]:
     """Return the packages listed in ``files``, sorted and deduplicated."""
-    texts = {path: as_utf8(data).decode(errors="replace").replace("\r\n", "\n") for path, data in files.items()}
+    texts = {path: decode_text(data, path, "replace").replace("\r\n", "\n") for path, data in files.items()}
     system = re.search(r"^ID=[\"']?([\w.-]+)", "\n".join(texts.get(path, "") for path in _OS_RELEASE), re.MULTILINE)
     found = set()
     for path in sorted(texts):

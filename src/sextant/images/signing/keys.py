@@ -12,8 +12,9 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
+from sextant.foundation._encodings import decode_text
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.documents import as_utf8, decode, from_base64, to_base64
+from sextant.images.oci.documents import decode, from_base64, to_base64
 
 HASHES: dict[str, hashes.HashAlgorithm] = {
     algorithm.name: algorithm for algorithm in (hashes.SHA224(), hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
@@ -131,8 +132,9 @@ def load_public_keys(pem: bytes, place: str, hash_name: str = "") -> list[Public
 
     ``place`` names the source in errors. ``hash_name`` is the keys' signature hash, or "" for Sigstore's default.
     """
+    blocks = _PUBLIC.findall(decode_text(pem, place, "replace").encode())
     try:
-        keys = [serialization.load_pem_public_key(block) for block in _PUBLIC.findall(as_utf8(pem))]
+        keys = [serialization.load_pem_public_key(block) for block in blocks]
     except (ValueError, UnsupportedAlgorithm) as problem:
         raise InvalidArgumentError(f"{place}: the public key is damaged") from problem
     if not keys:
@@ -143,7 +145,7 @@ def load_public_keys(pem: bytes, place: str, hash_name: str = "") -> list[Public
 def load_private_key(pem: bytes, password: bytes, place: str) -> PrivateKey:
     from nacl.exceptions import CryptoError  # noqa: PLC0415 - processes that only verify do without libsodium
 
-    pem = as_utf8(pem)
+    pem = decode_text(pem, place, "replace").encode()
     try:
         if found := _ENCRYPTED.search(pem):
             sealed = decode(from_base64("".join(found[1].decode().split()), place), _Sealed, place)

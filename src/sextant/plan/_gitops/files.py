@@ -4,7 +4,6 @@ A *tree* is the real path of a top folder: a checkout, an exported commit or an 
 it leads, after ``..`` and symbolic links. Git's own folder is not part of a tree, since it may hold a token.
 """
 
-import codecs
 import gzip
 import hashlib
 import io
@@ -143,9 +142,8 @@ def split_documents(data: bytes, name: str) -> Iterator[Document]:
 
     An error gives only the line, since the parser's message may quote a secret.
     """
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        stream = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        stream = yamlio.decode(data)
     except UnicodeDecodeError:
         raise RenderError(f"{name} is neither UTF-8 nor UTF-16") from None
     lines_before = 0

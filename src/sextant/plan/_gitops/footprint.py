@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from sextant.foundation._encodings import searchable_text
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.hidden_owners import DECLARES_OWNERS, declarations, hinted_paths
@@ -77,7 +78,7 @@ class _Text:
 
     @classmethod
     def of(cls, data: bytes) -> "_Text":
-        text = data.replace(b"\0", b"").decode(errors="replace").replace("\\n", "\n")  # UTF-16, and YAML in JSON
+        text = searchable_text(data).replace("\\n", "\n")  # YAML in JSON
         words = frozenset(_WORD.findall(_REFERENCED_SOURCE.sub("", text)))
         return cls(
             hashlib.sha256(data).hexdigest(),

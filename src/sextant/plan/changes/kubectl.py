@@ -23,7 +23,6 @@ from sextant.client.resources import CONFIGMAPS, JOBS, PODS, SECRETS
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation import yamlio
 from sextant.foundation._children.processes import temporary_directory
-from sextant.foundation._platform.text import decode
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
 from sextant.plan.changes._argo_hooks import HOOK, is_created_anew
@@ -98,7 +97,7 @@ class Manifests:
         for file in _files(name, recursive=self.recursive):
             content = read_input(file)
             manifests += _parse(file, content)
-            self._texts[file] = decode(content, "replace")
+            self._texts[file] = yamlio.decode(content, "replace").replace("\r\n", "\n")
         return manifests
 
     async def _run(self, front: Front, objects: Sequence[JSONObject], *, prune: bool) -> Exit:
@@ -184,7 +183,8 @@ def _parse(name: str, content: bytes) -> list[Manifest]:
         return list(parse_manifests(name, content))
     except ManifestError as error:
         try:
-            documents = [yamlio.load(text, duplicates=[]) for text in re.split(r"(?m)^(?=---\s)", decode(content))]
+            texts = re.split(r"(?m)^(?=---\s)", yamlio.decode(content))
+            documents = [yamlio.load(text, duplicates=[]) for text in texts]
         except yamlio.YAMLError, UnicodeDecodeError:
             raise error from None
     return list(parse_manifests(name, b"\n".join(map(orjson.dumps, documents))))

@@ -1,6 +1,5 @@
 """Configuration providers: ``file``, ``env``, ``yaml``, ``http`` and ``https``."""
 
-import codecs
 import logging
 import os
 import re
@@ -9,6 +8,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from sextant.foundation import yamlio
 from sextant.telemetry.confmap.documents import ConfmapError, Retrieved, read_document
 from sextant.telemetry.confmap.resolver import Provider
 from sextant.wire.http.client import HttpClient
@@ -28,15 +28,10 @@ async def from_file(path: str) -> Retrieved:
 
 def _read(path: str) -> str:
     try:
-        return _decoded(Path(path).read_bytes())
+        return yamlio.decode(Path(path).read_bytes())
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfmapError(f"unable to read the file file:{path}: {reason}") from error
-
-
-def _decoded(data: bytes, errors: str = "strict") -> str:
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16" if is_wide else "utf-8-sig", errors)
 
 
 async def from_yaml(text: str) -> Retrieved:
@@ -83,7 +78,10 @@ def from_server(scheme: str) -> Provider:
             await client.close()
         if reply.status != 200:
             raise ConfmapError(f'failed to load resource from uri "{uri}". status code: {reply.status}')
-        return read_document(_decoded(reply.body, "replace"))
+        try:
+            return read_document(yamlio.decode(reply.body))
+        except UnicodeDecodeError as error:
+            raise ConfmapError(f'failed to load resource from uri "{uri}": {error}') from error
 
     return retrieve
 

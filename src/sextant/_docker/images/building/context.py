@@ -8,8 +8,7 @@ from pathlib import Path
 from sextant._docker.errors import DockerError, InvalidParameterError
 from sextant._docker.files.compression import decompressed
 from sextant.images.building._syntax import read_text
-from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
-from sextant.images.oci.documents import as_utf8
+from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore, read_lines
 from sextant.runtime.unpack.layer import LayerApplier, UnpackLimits
 from sextant.runtime.unpack.tar import ByteSource, Entry, TarReader
 
@@ -62,8 +61,7 @@ def own_ignore_rules(context: Path, name: str, warn: Callable[[str], None]) -> l
 
 
 def _rules_in(file: Path) -> list[str]:
-    lines = os.fsdecode(as_utf8(file.read_bytes())).split("\n")
-    return [line.strip() for line in lines if line.strip() and not line.startswith("#")]
+    return [line.strip() for line in read_lines(file) if line.strip() and not line.startswith("#")]
 
 
 def _file(context: Path, name: str) -> Path | None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant._project.sources.boundary import Boundary
-from sextant._project.sources.python_metadata import text_of
+from sextant._project.sources.python_metadata import text_to_search
 
 _MAX_FILE_BYTES = 8 << 20
 _MAX_FOLDERS = 3000
@@ -32,7 +32,7 @@ class Folder:
         """Return a file's text with Unix line ends; "" if it is missing, unreadable or too large to be a source."""
         file = self.path / name
         is_readable = self.has(name) and os.access(file, os.R_OK) and file.stat().st_size <= _MAX_FILE_BYTES
-        return text_of(file, Boundary(self._real)).replace("\r\n", "\n") if is_readable else ""
+        return text_to_search(file, Boundary(self._real)).replace("\r\n", "\n") if is_readable else ""
 
     def files(self, *suffixes: str, below: str = ".", skipped: re.Pattern[str] = _NOT_SOURCES) -> Iterator[str]:
         """Yield the names of the files with one of ``suffixes``, shallow ones first, outside ``skipped`` folders."""

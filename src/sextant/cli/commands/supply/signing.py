@@ -178,7 +178,7 @@ def policy_crd() -> None:
 
 
 def _policy_of(demands: dict[str, Any]) -> "Policy":
-    from sextant.images.oci.documents import as_utf8
+    from sextant.foundation._encodings import read_text
     from sextant.images.policy.model import Attestation, Authority, Identity, Key, Keyless, Policy
     from sextant.images.signing.keys import load_public_keys
 
@@ -196,17 +196,16 @@ def _policy_of(demands: dict[str, Any]) -> "Policy":
         if file:
             key = Key("".join(key.pem().decode() for key in load_public_keys(file.read_bytes(), str(file))))
             return Policy.trusting(Authority(key=key, attestations=wanted), "--key")
-        keyless = Keyless((Identity(*names),), trusted_root=as_utf8(root.read_bytes()).decode() if root else "")
+        keyless = Keyless((Identity(*names),), trusted_root=read_text(root) if root else "")
         return Policy.trusting(Authority(keyless=keyless, attestations=wanted), "--certificate-identity")
     except ValueError as problem:
         raise click.UsageError(str(problem)) from problem
 
 
 def _private_key(file: Path) -> "PrivateKey":
-    from sextant.images.oci.documents import as_utf8
     from sextant.images.signing.keys import load_private_key
 
-    pem = as_utf8(file.read_bytes())
+    pem = file.read_bytes()
     return load_private_key(pem, _password(is_new=False) if b"ENCRYPTED" in pem else b"", str(file))
 
 

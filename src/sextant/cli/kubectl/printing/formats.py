@@ -12,7 +12,7 @@ import click
 
 from sextant.cli.kubectl.printing.custom_columns import custom_columns
 from sextant.foundation import yamlio
-from sextant.foundation._platform.text import read_text
+from sextant.foundation._encodings import read_text
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal

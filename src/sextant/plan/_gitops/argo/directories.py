@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.argo.globs import matches
@@ -11,7 +12,7 @@ from sextant.plan._tools import UnavailableError
 
 _SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
 _SKIP_MARKER = b"+argocd:skip-file-rendering"
-_SIGNS_OF_A_MANIFEST = (b"apiVersion:", b"kind:", b"metadata:")
+_SIGNS_OF_A_MANIFEST = ("apiVersion:", "kind:", "metadata:")
 
 
 def selected_files(tree: Path, folder: Path, options: Directory) -> dict[str, bytes]:
@@ -45,6 +46,7 @@ def objects_of(name: str, data: bytes) -> list[JSONObject]:
     try:
         return files.documents(data, name)
     except RenderError:
-        if all(sign in data.replace(b"\0", b"") for sign in _SIGNS_OF_A_MANIFEST):  # UTF-16 has the zeros
+        text = yamlio.decode(data, "replace")
+        if all(sign in text for sign in _SIGNS_OF_A_MANIFEST):
             raise
         return []
