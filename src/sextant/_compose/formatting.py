@@ -4,11 +4,11 @@ import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from itertools import zip_longest
 
 from sextant._compose.errors import RefusalError, UnknownFieldError
 from sextant._compose.output import show
 from sextant._docker.times import human_duration
+from sextant.foundation._tables import aligned_lines
 from sextant.foundation.jsonio import JSONObject
 
 _COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Ports")
@@ -58,8 +58,8 @@ def _execute(text: str, rows: Iterable[Mapping[str, object]]) -> list[str]:
 
 
 def table(rows: Sequence[Sequence[str]], min_width: int = 10, padding: int = 3) -> list[str]:
-    widths = [max(min_width, max(map(len, column)) + padding) for column in zip_longest(*rows, fillvalue="")]
-    return ["".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
+    """Return a table's lines, by default with the spacing of Docker's client."""
+    return aligned_lines(rows, min_width=min_width, padding=padding)
 
 
 def to_json(value: object) -> str:

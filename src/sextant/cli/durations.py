@@ -1,7 +1,6 @@
 """Parsing of Go-style durations such as ``90s``, ``1m30s`` and ``1.5h``. A bare number is seconds."""
 
 import re
-from typing import TYPE_CHECKING
 
 import click
 
@@ -17,13 +16,7 @@ def parse_duration(text: str) -> float:
         raise ValueError(f"{text!r} is not a duration (such as 5s, 2m or 1h30m)") from None
 
 
-if TYPE_CHECKING:
-    _ParamType = click.ParamType[float]
-else:  # older versions of click have no type argument
-    _ParamType = click.ParamType
-
-
-class Duration(_ParamType):
+class Duration(click.ParamType[float]):
     """A click parameter type that parses a Go-style duration into seconds."""
 
     name = "duration"

@@ -1,7 +1,9 @@
 """Text tables in kubectl's style: three spaces between columns, minimum width six, no trailing padding."""
 
 from collections.abc import Sequence
+from itertools import zip_longest
 
+from sextant.foundation._tables import aligned_line, column_widths
 from sextant.foundation.terminal import escape_terminal
 
 PADDING = 3
@@ -17,14 +19,9 @@ class Columns:
     def format(self, rows: Sequence[Sequence[str]]) -> str:
         """Format rows as aligned lines, with control characters escaped. The last cell of a row is not padded."""
         rows = [[escape_terminal(cell) for cell in row] for row in rows]
-        for row in rows:
-            self._widths += [0] * (len(row) - len(self._widths))
-            for index, cell in enumerate(row):
-                self._widths[index] = max(self._widths[index], len(cell) + PADDING, MIN_WIDTH)
-        return "\n".join(self._line(row) for row in rows)
-
-    def _line(self, row: Sequence[str]) -> str:
-        return "".join(cell.ljust(width) for cell, width in zip(row, self._widths, strict=False)).rstrip()
+        needed = column_widths(rows, MIN_WIDTH, PADDING)
+        self._widths = [max(pair) for pair in zip_longest(self._widths, needed, fillvalue=0)]
+        return "\n".join(aligned_line(row, self._widths) for row in rows)
 
 
 def format_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

@@ -11,7 +11,7 @@ import msgspec
 
 from sextant._diagnosis.findings import CORE_KINDS, ObjectRef
 from sextant._diagnosis.snapshot import group
-from sextant._diagnosis.wording import listing, shorten
+from sextant._diagnosis.wording import counted, listing, shorten
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan import _fields
@@ -160,10 +160,6 @@ def origin(report: Report) -> str:
 def _fenced(body: str, language: str) -> str:
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall(r"`+", body))])
     return f"{fence}{language}\n{body}\n{fence}"
-
-
-def counted(number: int, noun: str) -> str:
-    return f"1 {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def _sections(report: Report) -> Iterator[tuple[str, list[str]]]:

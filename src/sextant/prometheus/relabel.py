@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.go.casing import to_lower, to_upper
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.regex import PatternError, Regex
 from sextant.prometheus.config.fields import ALWAYS, HIDDEN, KNOWN, Settings, SettingsError, Unsigned
-from sextant.prometheus.config.scalars import quoted
 from sextant.prometheus.model.names import ValidationScheme
 
 if TYPE_CHECKING:
@@ -125,11 +125,11 @@ class Rule(Settings):
         if action in _WITH_TARGET and not (
             _takes_template(names, target) if is_template else names.takes_label(target)
         ):
-            return f"{quoted(target)} is invalid 'target_label' for {action} action"
+            return f"{quote(target)} is invalid 'target_label' for {action} action"
         if action in _PLAIN_TARGET and self.replacement != DEFAULT_REPLACEMENT:
             return f"'replacement' can not be set for {action} action"
         if action is Action.LABEL_MAP and not _takes_template(names, self.replacement):
-            return f"{quoted(self.replacement)} is invalid 'replacement' for {action} action"
+            return f"{quote(self.replacement)} is invalid 'replacement' for {action} action"
         return self._problem_of_fields()
 
     def _problem_of_fields(self) -> str:

@@ -17,6 +17,7 @@ import msgspec
 import orjson
 
 from sextant.foundation import logs, yamlio
+from sextant.foundation._tables import aligned_lines
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.go.flags import PFLAG, FlagParser
@@ -241,9 +242,8 @@ def _featuregate(line: ParsedArguments, gates: Gates) -> None:
         return
     rows = [("ID", "Enabled", "Stage", "Description")]
     rows += [(gate.id, str(gates.is_on(gate.id)).lower(), gate.stage, gate.text) for gate in GATES]
-    widths = [max(len(row[column]) for row in rows) + 2 for column in range(3)]
-    for row in rows:
-        _write("".join(cell.ljust(width) for cell, width in zip(row, widths, strict=False)) + row[3] + "\n")
+    for row in aligned_lines(rows, min_width=0, padding=2):
+        _write(f"{row}\n")
 
 
 def _write(text: str) -> None:

@@ -3,7 +3,7 @@
 import os
 import re
 import sys
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 from click.shell_completion import (
@@ -17,11 +17,6 @@ from sextant.cli._completion.deadline import result_within
 from sextant.cli._completion.table import FILE_FLAGS, completer_of
 from sextant.cli.main import cli
 from sextant.foundation import exit_codes
-
-if TYPE_CHECKING:
-    Item = CompletionItem[str]
-else:  # older versions of click have no type argument
-    Item = CompletionItem
 
 _ANSWER_SECONDS = 5.0
 _PLAIN_WORD = re.compile(r"[\w.,:/@=+-]+", re.ASCII)
@@ -53,7 +48,7 @@ def _answer_text(shell: str) -> str | None:
     return "\n".join(map(protocol.format_completion, items))
 
 
-def _candidates(words: list[str], incomplete: str) -> list[Item]:
+def _candidates(words: list[str], incomplete: str) -> list[CompletionItem[str]]:
     """Return the whole words that can replace ``incomplete``, or an item that asks the shell for file names."""
     context = _resolve_context(cli, {}, "sextant", words)
     target, value = _resolve_incomplete(context, words, incomplete)
@@ -61,9 +56,9 @@ def _candidates(words: list[str], incomplete: str) -> list[Item]:
         return []  # after a word that is none of its commands, click would offer them all again
     if completer := completer_of(context, target):
         names = sorted(set(completer(context, value)))
-        items = [Item(name) for name in names if name.startswith(value) and not name.startswith("-")]
+        items = [CompletionItem(name) for name in names if name.startswith(value) and not name.startswith("-")]
     elif isinstance(target, click.Option) and not FILE_FLAGS.isdisjoint(target.opts):
-        items = [Item(value, type="file")]
+        items = [CompletionItem(value, type="file")]
     else:
         items = target.shell_complete(context, value)
     flag = incomplete.removesuffix(value)  # the "--namespace=" of "--namespace=de"
@@ -86,7 +81,7 @@ def _rejoined(pieces: list[str]) -> list[str]:
     return words
 
 
-def _cut_to_last_piece(items: list[Item], incomplete: str) -> None:
+def _cut_to_last_piece(items: list[CompletionItem[str]], incomplete: str) -> None:
     """Remove from each candidate what bash leaves in place: all up to the last ``=`` or ``:`` that was typed."""
     kept = max(incomplete.rfind("="), incomplete.rfind(":")) + 1
     start = max(kept, incomplete.rfind("@"))  # bash replaces an "@" too

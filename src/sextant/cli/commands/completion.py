@@ -23,7 +23,7 @@ def completion(shell: str) -> int:
 
     found = get_completion_class(shell)
     if found is None:
-        raise click.ClickException(f"completion for {shell} needs version 8.5 of the package click: upgrade it")
+        raise click.ClickException(f"there is no completion for {shell}")
     script = found(cli, {}, "sextant", "_SEXTANT_COMPLETE").source()
     if shell == "fish":  # click's script would cut a candidate such as "mesh,registry" at its comma
         script = script.replace('string split ","', 'string split --max 1 ","')

@@ -7,12 +7,13 @@ from glob import glob
 from pathlib import Path
 from typing import Annotated, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.path_access import Content, PathAccess, ReadPath
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.sections import Alerting, Otlp, RemoteRead, RemoteWrite, Runtime, Storage, Tracing
 from sextant.prometheus.config.decode import Kinds, load
 from sextant.prometheus.config.fields import Settings, SettingsError, place_files, without_empty
-from sextant.prometheus.config.scalars import FileName, quoted
+from sextant.prometheus.config.scalars import FileName
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
 from sextant.prometheus.scrape.config import EMPTY_JOB, GlobalConfig, ScrapeConfig, ScrapeFile, inherit_all
 
@@ -47,7 +48,7 @@ class Config(Settings):
         for kind, files in (("rule", self.rule_files), ("scrape config", self.scrape_config_files)):
             for name in files:
                 if not _FILES.fullmatch(name):
-                    raise SettingsError(f"invalid {kind} file path {quoted(name)}")
+                    raise SettingsError(f"invalid {kind} file path {quote(name)}")
         inherit_all(self.scrape_configs, self.global_)
         names = self.global_.metric_name_validation_scheme
         self.alerting.validate(names)
@@ -63,7 +64,7 @@ def _check_names(direction: str, remotes: "list[RemoteWrite] | list[RemoteRead]"
     seen: set[str] = set()
     for remote in remotes:
         if remote.name and remote.name in seen:
-            words = f"found multiple remote {direction} configs with job name {quoted(remote.name)}"
+            words = f"found multiple remote {direction} configs with job name {quote(remote.name)}"
             raise SettingsError(words, remote.line)
         seen.add(remote.name)
 
@@ -143,9 +144,9 @@ def all_scrape_configs(
                 for job in found:
                     job.inherit(config.global_)
                     _check_is_new(job, found_in)
-                    found_in[job.job_name] = quoted(str(path.absolute()))
+                    found_in[job.job_name] = quote(str(path.absolute()))
             except SettingsError as error:
-                raise SettingsError(f"{quoted(str(path.absolute()))}: {error}", error.line) from error
+                raise SettingsError(f"{quote(str(path.absolute()))}: {error}", error.line) from error
             jobs += [place_files(job, str(path.parent)) for job in found]
     return jobs
 
@@ -153,7 +154,7 @@ def all_scrape_configs(
 def _check_is_new(job: ScrapeConfig, found_in: Mapping[str, str]) -> None:
     if job.job_name in found_in:
         place = found_in[job.job_name]
-        words = f"found multiple scrape configs with job name {quoted(job.job_name)}, first found in {place}"
+        words = f"found multiple scrape configs with job name {quote(job.job_name)}, first found in {place}"
         raise SettingsError(words, job.line)
 
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.path_access import NoAccess
 from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import (
@@ -14,7 +15,7 @@ from sextant.prometheus.config.fields import (
     without_empty,
 )
 from sextant.prometheus.config.http_client import TLS, HttpClient, check_headers
-from sextant.prometheus.config.scalars import NO_SECRET, NO_URL, Duration, Secret, Size, Url, quoted
+from sextant.prometheus.config.scalars import NO_SECRET, NO_URL, Duration, Secret, Size, Url
 from sextant.prometheus.model.names import ValidationScheme
 from sextant.prometheus.relabel import Rule
 from sextant.prometheus.scrape.config import check_static_targets
@@ -159,7 +160,7 @@ class Tsdb(Settings):
         if self.chunk_encoding.floats not in {"", "xor", "xor2"}:
             raise SettingsError(
                 "'storage.tsdb.chunk_encoding.floats' must be 'xor' or 'xor2', or the field must be omitted entirely, "
-                f"got {quoted(self.chunk_encoding.floats)}"
+                f"got {quote(self.chunk_encoding.floats)}"
             )
 
 
@@ -437,7 +438,7 @@ class Otlp(Settings):
             SettingsError: with Prometheus' message.
 
         """
-        strategy = quoted(self.translation_strategy)
+        strategy = quote(self.translation_strategy)
         if self.translation_strategy not in ("", *TRANSLATIONS):
             raise SettingsError(f"unsupported OTLP translation strategy {strategy}", self.line)
         if names is ValidationScheme.LEGACY and self.translation_strategy in (
@@ -454,7 +455,7 @@ def _attributes(verb: str, names: list[str], adjective: str) -> list[str]:
         if not name:
             problems.append(f"empty {adjective} OTel resource attribute")
         elif name in found:
-            problems.append(f"duplicated {adjective} OTel resource attribute {quoted(name)}")
+            problems.append(f"duplicated {adjective} OTel resource attribute {quote(name)}")
         else:
             found.append(name)
     if problems:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 
+from sextant.foundation._tables import aligned_lines
 from sextant.foundation.go.durations import format_nanoseconds
 
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
@@ -13,12 +14,7 @@ _LEAST_WIDTH: Final = 13
 def table(rows: Sequence[Sequence[object]]) -> str:
     """Format rows as a text table with aligned columns, two spaces apart. Every line ends in a newline."""
     texts = [[str(cell) for cell in row] for row in rows]
-    widths = [max(_LEAST_WIDTH, *(len(cell) + 2 for cell in column)) for column in zip(*texts, strict=True)]
-    lines = []
-    for row in texts:
-        cells = [cell.ljust(width) for cell, width in zip(row[:-1], widths, strict=False)]
-        lines.append("".join((*cells, row[-1], "\n")))
-    return "".join(lines)
+    return "".join(f"{line}\n" for line in aligned_lines(texts, min_width=_LEAST_WIDTH, padding=2))
 
 
 def shown_time(milliseconds: int, *, is_readable: bool) -> str:

@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import parse_qsl, unquote_plus
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql import ParseError, parse_selector
 from sextant.metrics.promql.syntax.parser import MAX_QUERY
 from sextant.metrics.web.responses import ApiError, ErrorType, invalid
@@ -112,7 +113,7 @@ class Form:
             return default
         found = parse_time(text)
         if found is None:
-            words = f"cannot parse {_quoted(text)} to a valid timestamp"
+            words = f"cannot parse {quote(text)} to a valid timestamp"
             raise invalid(name, words if default is None else f"invalid time value for '{name}': {words}")
         return found
 
@@ -127,12 +128,12 @@ class Form:
         seconds = _number(text)
         if seconds is not None:
             if math.isnan(seconds) or not -(2**63) <= seconds * 1e9 < 2**63:
-                raise invalid(name, f"cannot parse {_quoted(text)} to a valid duration. It overflows int64")
+                raise invalid(name, f"cannot parse {quote(text)} to a valid duration. It overflows int64")
             return round(seconds * 1000)
         try:
             return parse_duration(text)
         except ValueError as error:
-            raise invalid(name, f"cannot parse {_quoted(text)} to a valid duration") from error
+            raise invalid(name, f"cannot parse {quote(text)} to a valid duration") from error
 
     def limit(self, name: str = "limit") -> int:
         """Parse a result limit, where 0 means unlimited.
@@ -145,7 +146,7 @@ class Form:
         if not text:
             return 0
         if not re.fullmatch(r"[+-]?\d{1,19}", text, re.ASCII):
-            raise invalid(name, f"strconv.Atoi: parsing {_quoted(text)}: invalid syntax")
+            raise invalid(name, f"strconv.Atoi: parsing {quote(text)}: invalid syntax")
         if int(text) < 0:
             raise invalid(name, f"{name} must be non-negative")
         return int(text)
@@ -178,7 +179,7 @@ class Form:
 def _pairs(text: str) -> list[tuple[str, str]]:
     longest = max(text.split("&", _MOST_FIELDS), key=len)
     if len(longest) > _LARGEST_FIELD:
-        raise ValueError(f"{_quoted(longest[:50].partition('=')[0])} has {len(longest)} bytes: limit {_LARGEST_FIELD}")
+        raise ValueError(f"{quote(longest[:50].partition('=')[0])} has {len(longest)} bytes: limit {_LARGEST_FIELD}")
     if len(text) >= _SHORT_FORM:
         return parse_qsl(text, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
     return [_pair(field) if "%" not in field else _known_pair(field) for field in text.split("&") if field]
@@ -214,7 +215,3 @@ def _number(text: str) -> float | None:
     if text.isdecimal():
         return float(text)
     return float(text) if _NUMBER.fullmatch(text) and not re.search(r"_(?!\d)", text) else None
-
-
-def _quoted(text: str) -> str:
-    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

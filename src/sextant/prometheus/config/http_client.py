@@ -3,9 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.path_access import ReadPath
 from sextant.prometheus.config.fields import ALWAYS, HIDDEN, INLINE, Settings, SettingsError
-from sextant.prometheus.config.scalars import NO_FILE, NO_SECRET, NO_URL, FileName, Secret, Url, quoted
+from sextant.prometheus.config.scalars import NO_FILE, NO_SECRET, NO_URL, FileName, Secret, Url
 from sextant.wire.egress import EgressPolicy
 
 JWT_BEARER: Final = "urn:ietf:params:oauth:grant-type:jwt-bearer"
@@ -233,7 +234,7 @@ class HttpClient(Settings):
         self.proxy.check()
         for name in self.http_headers:
             if name.lower() in _RESERVED:
-                raise SettingsError(f"setting header {quoted(name.title())} is not allowed")
+                raise SettingsError(f"setting header {quote(name.title())} is not allowed")
 
     @staticmethod
     def _check_basic(basic: BasicAuth) -> None:

@@ -166,10 +166,3 @@ def _url_problem(text: str) -> str:
 NO_SECRET: Final = Secret()
 NO_FILE: Final = FileName()
 NO_URL: Final = Url()
-
-
-def quoted(text: str) -> str:
-    """Quote a string like Go's ``%q``, even if it is not valid UTF-8."""
-    escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
-    shown = "".join(f"\\x{ord(char) - 0xDC00:02x}" if "\udc80" <= char <= "\udcff" else char for char in escaped)
-    return f'"{shown}"'

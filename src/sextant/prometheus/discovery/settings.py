@@ -5,10 +5,11 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import ClassVar, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.path_access import KubeconfigPath, ReadPath
 from sextant.prometheus.config.fields import ALWAYS, INLINE, Settings, SettingsError
 from sextant.prometheus.config.http_client import HttpClient
-from sextant.prometheus.config.scalars import NO_FILE, NO_URL, Duration, FileName, Url, quoted
+from sextant.prometheus.config.scalars import NO_FILE, NO_URL, Duration, FileName, Url
 
 _MINUTE: Final = Duration(60)
 _FIVE_MINUTES: Final = Duration(300)
@@ -42,7 +43,7 @@ class FileDiscovery(Settings):
             raise SettingsError("file service discovery config must contain at least one path name")
         for name in self.files:
             if not _FILE_PATTERN.fullmatch(name):
-                raise SettingsError(f"path name {quoted(name)} is not valid for file discovery")
+                raise SettingsError(f"path name {quote(name)} is not valid for file discovery")
 
 
 @dataclass(slots=True, kw_only=True)

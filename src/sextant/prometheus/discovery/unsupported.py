@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from sextant.foundation.deferred import DeferredValues
+from sextant.foundation.go.quoting import quote
 from sextant.prometheus.config.fields import ALWAYS, INLINE, Settings, SettingsError
 from sextant.prometheus.config.http_client import TLS, HttpClient
 from sextant.prometheus.config.scalars import (
@@ -18,7 +19,6 @@ from sextant.prometheus.config.scalars import (
     FileName,
     Secret,
     Url,
-    quoted,
     without_password,
 )
 from sextant.prometheus.discovery.settings import check_server_url
@@ -236,7 +236,7 @@ def _check_stackit(found: Any) -> None:
     try:
         Url.parse(found.endpoint)
     except ValueError as exc:
-        raise SettingsError(f"stackit_sd: invalid endpoint {quoted(without_password(found.endpoint))}: {exc}") from exc
+        raise SettingsError(f"stackit_sd: invalid endpoint {quote(without_password(found.endpoint))}: {exc}") from exc
 
 
 _OWN_CHECKS: Final[Mapping[str, Callable[[Any], None]]] = {

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, ClassVar, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.path_access import Content, NoAccess, OutputFile, PathAccess
 from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import (
@@ -20,7 +21,7 @@ from sextant.prometheus.config.fields import (
     without_empty,
 )
 from sextant.prometheus.config.http_client import HttpClient
-from sextant.prometheus.config.scalars import NO_FILE, Duration, FileName, Size, quoted
+from sextant.prometheus.config.scalars import NO_FILE, Duration, FileName, Size
 from sextant.prometheus.discovery.catalog import static_groups
 from sextant.prometheus.model.names import Escaping, ValidationScheme, is_text
 from sextant.prometheus.relabel import Rule
@@ -91,9 +92,9 @@ class GlobalConfig(Settings):
         """Reject invalid external labels and a timeout longer than the interval, and fill in defaults."""
         for name, value in self.external_labels.items():
             if not self.metric_name_validation_scheme.takes_label(name):
-                raise SettingsError(f"{quoted(name)} is not a valid label name")
+                raise SettingsError(f"{quote(name)} is not a valid label name")
             if not is_text(value):
-                raise SettingsError(f"{quoted(value)} is not a valid label value")
+                raise SettingsError(f"{quote(value)} is not a valid label value")
         self.scrape_interval = self.scrape_interval or _MINUTE
         if self.scrape_timeout > self.scrape_interval:
             raise SettingsError("global scrape timeout greater than scrape interval")
@@ -214,7 +215,7 @@ class ScrapeConfig(Settings):
         self.scrape_interval = self.scrape_interval or defaults.scrape_interval
         if self.scrape_timeout > self.scrape_interval:
             raise SettingsError(
-                f"scrape timeout greater than scrape interval for scrape config with job name {quoted(self.job_name)}"
+                f"scrape timeout greater than scrape interval for scrape config with job name {quote(self.job_name)}"
             )
         self.scrape_timeout = self.scrape_timeout or min(defaults.scrape_timeout, self.scrape_interval)
 
@@ -239,7 +240,7 @@ class ScrapeConfig(Settings):
         if not self.scrape_protocols:
             chosen = PROTOBUF_FIRST if self.scrape_native_histograms else DEFAULT_PROTOCOLS
             self.scrape_protocols = defaults.scrape_protocols or [str(protocol) for protocol in chosen]
-        job = f"for scrape config with job name {quoted(self.job_name)}"
+        job = f"for scrape config with job name {quote(self.job_name)}"
         try:
             self.protocols = check_protocols(self.scrape_protocols)
         except SettingsError as error:
@@ -268,7 +269,7 @@ def _check_escaping(name: str, owner: str) -> None:
     if name not in tuple(Escaping):
         known = "'allow-utf-8', 'underscores', 'dots', or 'values'"
         raise SettingsError(
-            f"unknown {owner} name escaping method specified, must be one of {known}, got {quoted(name)}"
+            f"unknown {owner} name escaping method specified, must be one of {known}, got {quote(name)}"
         )
 
 
@@ -292,7 +293,7 @@ def check_address(address: str) -> None:
 
     """
     if "/" in address:
-        raise SettingsError(f"{quoted(address)} is not a valid hostname")
+        raise SettingsError(f"{quote(address)} is not a valid hostname")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -329,5 +330,5 @@ def inherit_all(jobs: Iterable[ScrapeConfig], defaults: GlobalConfig) -> None:
     for job in jobs:
         job.inherit(defaults)
         if job.job_name in names:
-            raise SettingsError(f"found multiple scrape configs with job name {quoted(job.job_name)}", job.line)
+            raise SettingsError(f"found multiple scrape configs with job name {quote(job.job_name)}", job.line)
         names.add(job.job_name)

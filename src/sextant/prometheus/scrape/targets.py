@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.quoting import quote
 from sextant.prometheus import relabel
 from sextant.prometheus.config.fields import SettingsError
-from sextant.prometheus.config.scalars import Duration, quoted
+from sextant.prometheus.config.scalars import Duration
 from sextant.prometheus.discovery.target_group import ADDRESS, META, TargetGroup
 from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.model.names import is_text
@@ -94,16 +95,16 @@ def make_target(job: ScrapeConfig, discovered: Mapping[str, str]) -> Target | No
     if timeout > interval:
         raise TargetError(
             "scrape timeout cannot be greater than scrape interval "
-            f"({quoted(labels[TIMEOUT])} > {quoted(labels[INTERVAL])})"
+            f"({quote(labels[TIMEOUT])} > {quote(labels[INTERVAL])})"
         )
     for name, words in _FLAGS.items():
         if labels.get(name, "true") not in _TRUE | _FALSE:
-            raise TargetError(f"error parsing {words}: invalid syntax: {quoted(labels[name])}")
+            raise TargetError(f"error parsing {words}: invalid syntax: {quote(labels[name])}")
     kept = {name: value for name, value in labels.items() if not name.startswith(META)}
     kept.setdefault("instance", address)
     for name, value in kept.items():
         if not is_text(value):
-            raise TargetError(f"invalid label value for {quoted(name)}: {quoted(value)}")
+            raise TargetError(f"invalid label value for {quote(name)}: {quote(value)}")
     all_labels = labels_of(kept)
     public = tuple((name, value) for name, value in all_labels if not name.startswith("__"))
     return Target(all_labels, public, _url(job, kept), interval, timeout, kept.get(UNIX_SOCKET, ""))

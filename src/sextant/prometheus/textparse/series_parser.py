@@ -4,6 +4,7 @@ import re
 from itertools import pairwise
 from typing import Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.prometheus.textparse.columns import ExpositionError
 
@@ -55,8 +56,8 @@ def parse_labels(text: bytes) -> Labels:
 
 def shown(text: bytes) -> str:
     """Quote and truncate untrusted input for an error message."""
-    quoted = text[:200].decode("utf-8", "replace").replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-    return f'"{quoted}…"' if len(text) > 200 else f'"{quoted}"'
+    start = text[:200].decode("utf-8", "replace")
+    return quote(f"{start}…" if len(text) > 200 else start)
 
 
 def _decoded(text: bytes) -> str:

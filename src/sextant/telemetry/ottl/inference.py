@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.telemetry.ottl.errors import ParseError
 from sextant.telemetry.ottl.parser import parse_condition, parse_statement
 from sextant.telemetry.ottl.paths.contexts import CONTEXTS
@@ -79,4 +80,4 @@ def _missing(hints: Hints, context: str, functions: Functions) -> str:
 
 
 def _listed(texts: Sequence[str]) -> str:
-    return "[" + " ".join('"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"' for text in texts) + "]"
+    return f"[{' '.join(map(quote, texts))}]"

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import TypeVar
 
+from sextant.foundation.go.quoting import quote
 from sextant.telemetry.ottl.compiler import Compiler
 from sextant.telemetry.ottl.context import Context, Getter
 from sextant.telemetry.ottl.errors import EvalError, GrammarError, OttlError, ParseError, explain
@@ -119,15 +120,10 @@ def _all(texts: Iterable[str], parse: Callable[[str], T], kind: str) -> list[T]:
         try:
             found.append(parse(text))
         except ParseError as error:
-            problems.append(f"unable to parse OTTL {kind} {_quoted(text)}: {error}")
+            problems.append(f"unable to parse OTTL {kind} {quote(text)}: {error}")
     if problems:
         raise ParseError("\n".join(problems))
     return found
-
-
-def _quoted(text: str) -> str:
-    escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
-    return f'"{escaped}"'
 
 
 class StatementSequence:

@@ -92,7 +92,7 @@ def _frames(frame: Any) -> Iterator[Frame]:
     """Yield the function, file and line of each stack frame, innermost first."""
     while frame is not None:
         code = frame.f_code
-        yield code.co_qualname if hasattr(code, "co_qualname") else code.co_name, code.co_filename, frame.f_lineno
+        yield code.co_qualname, code.co_filename, frame.f_lineno
         frame = frame.f_back
 
 
