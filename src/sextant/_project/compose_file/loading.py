@@ -18,6 +18,7 @@ from sextant._project.sources.boundary import UNBOUNDED, Boundary
 from sextant._project.sources.env_samples import uncopied_sample
 from sextant.cluster._taken_files import with_reclaim_advice
 from sextant.foundation import _presence
+from sextant.foundation._encodings import searchable_text
 from sextant.foundation.jsonio import JSONObject
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -57,7 +58,7 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
     if dot_env.is_file() and boundary.contains(dot_env) and os.access(dot_env, os.R_OK):
         with dot_env.open("rb") as stream:
             # A file in the wrong encoding that names the variable is reported, not passed over.
-            if b"COMPOSE_FILE" in stream.read(MAX_FILE_BYTES).replace(b"\0", b""):
+            if "COMPOSE_FILE" in searchable_text(stream.read(MAX_FILE_BYTES)):
                 variables = _Loader(boundary, environment).variables([dot_env], environment)
     if names := variables.get("COMPOSE_FILE"):
         return [directory / name for name in names.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)]

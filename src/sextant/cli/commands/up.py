@@ -2,7 +2,7 @@
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 import msgspec
@@ -30,13 +30,7 @@ from sextant.cluster.settings import (
 _PORT = click.IntRange(1, 65535)
 
 
-if TYPE_CHECKING:
-    _ParamType = click.ParamType[tuple[str, ...]]
-else:  # older versions of click have no type argument
-    _ParamType = click.ParamType
-
-
-class SystemNames(_ParamType):
+class SystemNames(click.ParamType[tuple[str, ...]]):
     """An option type for a comma-separated list of system names."""
 
     name = "name,..."
