@@ -1,7 +1,7 @@
 """Build hook that adds the web pages' libraries, and compiles the hot modules, listed in pyproject.toml, with mypyc.
 
-The libraries are fetched by scripts/package/fetch_web_libraries.py. If that fails, one line says so and the pages use
-plain fallbacks. SEXTANT_WEB_LIBRARIES=0 never fetches; SEXTANT_WEB_LIBRARIES=1 makes a failure an error.
+The libraries are fetched by scripts/package/fetch_web_libraries.py, unless they are there, as in the source archive.
+The build fails without them. SEXTANT_WEB_LIBRARIES=0 leaves them out, for an installation whose pages nobody opens.
 
 Without a C compiler, or if compilation fails, the wheel is pure Python and one line says so. SEXTANT_NATIVE=0 never
 compiles; SEXTANT_NATIVE=1 makes a failure an error. Both wheels contain the sources, and Python prefers the compiled
@@ -73,7 +73,7 @@ class ReadmeHook(MetadataHookInterface):
 
 
 class NativeBuildHook(BuildHookInterface[Any]):
-    """Adds the web pages' libraries and the compiled modules to a wheel."""
+    """Adds the web pages' libraries to a wheel or a source archive, and the compiled modules to a wheel."""
 
     PLUGIN_NAME = "custom"
 
@@ -84,22 +84,20 @@ class NativeBuildHook(BuildHookInterface[Any]):
         # the types of what the modules import decide what their code becomes
         tools = self.metadata.core.optional_dependencies["compile"]
         imported = [text for text in self.metadata.core.dependencies if not text.startswith(NOT_FOR_COMPILING)]
-        return [*tools, *imported] if _is_wanted() else []
+        return [*tools, *imported] if self.target_name == "wheel" and _is_wanted() else []
 
     def _fetch_web_libraries(self) -> None:
         fetcher = runpy.run_path(str(Path(self.root, "scripts/package/fetch_web_libraries.py")))
         try:
             fetcher["fetch"]()
         except fetcher["FetchError"] as error:
-            if _web_setting():
-                raise
-            remedy = "npm_config_registry names another registry"
-            _say(f"the web pages get no charts, and a plain editor and terminal, because {error} ({remedy})")
+            remedy = "name a mirror in npm_config_registry, or set SEXTANT_WEB_LIBRARIES=0 to do without the pages"
+            sys.exit(f"sextant: cannot get the web pages' libraries, because {error}: {remedy}")
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if _web_setting() != "0":
+        if os.environ.get("SEXTANT_WEB_LIBRARIES") != "0":
             self._fetch_web_libraries()
-        if version == "editable" or _setting() == "0":
+        if self.target_name == "sdist" or version == "editable" or _setting() == "0":
             return
         if not _is_wanted():
             _notify(f"{_missing_tool()} is missing")
@@ -125,10 +123,6 @@ class NativeBuildHook(BuildHookInterface[Any]):
 def _setting() -> str:
     default = "" if sys.platform == "linux" else "0"
     return os.environ.get("SEXTANT_NATIVE") or default
-
-
-def _web_setting() -> str:
-    return os.environ.get("SEXTANT_WEB_LIBRARIES", "")
 
 
 def _is_wanted() -> bool:

@@ -39,7 +39,6 @@ jobs:
       - run: python -m pip install . -r tests/portable-requirements.txt -c requirements.lock
         env:
           SEXTANT_NATIVE: "0"
-          SEXTANT_WEB_LIBRARIES: "1"
       - run: python -m pytest -q --portable -n auto --dist loadgroup
       - name: Use the commands
         run: |

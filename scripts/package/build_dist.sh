@@ -26,7 +26,8 @@ command -v micromamba >/dev/null || { echo "dist: install micromamba, which fetc
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 unset PYTHONPATH SEXTANT_NATIVE_OPTIMIZATION CPPFLAGS LDFLAGS
-export PATH=$toolchain/bin:$PATH SEXTANT_WEB_LIBRARIES=1
+export PATH=$toolchain/bin:$PATH
+unset SEXTANT_WEB_LIBRARIES
 
 from_conda_forge() {
   local prefix=$1

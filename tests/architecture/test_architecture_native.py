@@ -146,3 +146,16 @@ for found in pkgutil.walk_packages(sextant.__path__, "sextant."):
 """
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, timeout=60)
     assert (result.returncode, result.stderr) == (0, "")
+
+
+def test_a_build_fails_without_the_web_libraries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SEXTANT_WEB_LIBRARIES", raising=False)
+    fetcher = tmp_path / "scripts/package/fetch_web_libraries.py"
+    fetcher.parent.mkdir(parents=True)
+    fetcher.write_text("FetchError = OSError\ndef fetch():\n    raise FetchError('the registry is down')\n")
+    metadata = ProjectMetadata(str(ROOT), PluginManager())
+    hook = runpy.run_path(str(ROOT / "hatch_build.py"))["NativeBuildHook"](
+        str(tmp_path), {}, None, metadata, "", "sdist"
+    )
+    with pytest.raises(SystemExit, match="the registry is down: name a mirror in npm_config_registry"):
+        hook.initialize("standard", {})

@@ -7,7 +7,7 @@ from playwright.async_api import expect
 
 from sextant.api.loadbalancers import ASSIGNED_CONDITION
 from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
+from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NODES, SECRETS, SERVICES
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.server import ConsoleServer
 from sextant.distribution import BUILTIN_FACTORIES
@@ -246,23 +246,10 @@ async def test_the_bundled_dashboards(visit, page):
     await require_panels({"CPU requested": "5%", "Memory by pod": "vault-0"})
 
 
-async def test_without_charts_a_page_names_the_remedy_once_and_lists_only_present_pods(site, visit, page, tmp_path):
+async def test_a_chart_without_its_library_names_the_remedy(site, visit, page):
     await page.route("**/ui/lib/*", lambda route: route.fulfill(status=404))
-    await site.admin.create(SERVICEACCOUNTS, obj("ServiceAccount", "web"), "default")
-    template = workload(pod={"serviceAccountName": "web"})["spec"]["template"]
-    await site.admin.create(PODS, obj("Pod", POD["pod"], **template), "default")
-    memory = page.locator("[data-lane=Memory]")
-    await visit("/resources/deployments.apps/default/web")
-    await expect(memory.get_by_role("button")).to_contain_text("64 MiB")
-    await expect(page.locator(".missing-library")).to_contain_text("SEXTANT_WEB_LIBRARIES=1")
-    await page.screenshot(path=tmp_path / "timeline.png")
-    await page.locator(".tabs").get_by_role("link", name="Metrics").click()
-    await expect(page.locator(".panel .plain").get_by_text(POD["pod"]).first).to_be_visible()
-    await expect(page.locator(".missing-library")).to_have_count(1)
-    await page.screenshot(path=tmp_path / "metrics.png")
-    await site.admin.delete(PODS, POD["pod"], "default")
-    await page.get_by_role("link", name="Timeline").click()
-    await expect(memory).to_contain_text("No samples")
+    await visit("/resources/deployments.apps/default/web?tab=metrics")
+    await expect(page.locator(".chart").first).to_contain_text("SEXTANT_WEB_LIBRARIES=0")
 
 
 async def test_promql_reads_only_the_users_namespaces(site, visit, page):

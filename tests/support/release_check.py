@@ -35,7 +35,7 @@ NARROWING_VARIABLES = (
     *("SEXTANT_VERIFY", "SEXTANT_RECOVERY_SECONDS"),
 )
 FUNCTIONS = """
-export SEXTANT_WEB_LIBRARIES=1 SEXTANT_LONG=1
+export SEXTANT_LONG=1
 flags=(--strict-skips --timeout=300 "--cpu-times=$RECORD/cpu-times.tsv")
 
 # prepare PEERS...

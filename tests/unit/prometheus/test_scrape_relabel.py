@@ -108,3 +108,8 @@ def test_a_regex_without_a_value_matches_what_is_empty():
 
 def test_case_changes_letter_by_letter():
     assert relabelled("{source_labels: [a], target_label: a, action: uppercase}", {"a": "maß"}) == {"a": "MAß"}
+
+
+def test_an_error_escapes_control_characters_as_go_does() -> None:
+    with pytest.raises(SettingsError, match=r'"a\\r" is invalid'):
+        relabelled('{source_labels: [a], target_label: "a\\r"}', names=ValidationScheme.LEGACY)

@@ -2,7 +2,7 @@
 import { element } from "./ui/dom.js";
 import { library } from "./ui/libraries.js";
 
-/** CodeMirror in a shadow root, where it needs no inline style, or else a text area. @param {string} doc @param {boolean} isEditable */
+/** CodeMirror in a shadow root, where it needs no inline style. @param {string} doc @param {boolean} isEditable */
 export async function editor(doc, isEditable) {
   const names = [
     "@codemirror/view",
@@ -13,20 +13,6 @@ export async function editor(doc, isEditable) {
     "@lezer/highlight",
   ];
   const modules = await Promise.all(names.map(library));
-  if (modules.includes(null)) {
-    const node = element(
-      "textarea",
-      { class: "code-editor", "aria-label": "YAML", spellcheck: "false", readonly: !isEditable },
-      doc,
-    );
-    function selectLine(/** @type {number} */ number) {
-      const lines = node.value.split("\n").slice(0, number);
-      const end = lines.join("\n").length;
-      node.focus();
-      node.setSelectionRange(end - (lines.at(-1) ?? "").length, end);
-    }
-    return { node, text: () => node.value, selectLine };
-  }
   const [
     { EditorView, keymap, lineNumbers },
     { EditorState },

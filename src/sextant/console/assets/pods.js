@@ -1,7 +1,6 @@
 // Which pods belong to an object, and its revisions.
 import { ifAbsent, kubernetes } from "./api.js";
 import { pathTo } from "./kinds.js";
-import { hasCharts } from "./ui/chart.js";
 import { address } from "./ui/dom.js";
 
 const RANDOM = "[bcdfghjklmnpqrstvwxz2456789]";
@@ -33,12 +32,6 @@ export async function podsOf(object, /** @type {AbortSignal} */ signal) {
 }
 
 const escaped = (/** @type {string} */ name) => name.replaceAll(".", "[.]");
-
-/** The pattern of the pods whose usage is shown. Without charts only latest values are, which past pods have none of. */
-export async function chartedPods(object, pods) {
-  if (await hasCharts()) return podPattern(object, pods);
-  return pods.map((pod) => escaped(pod.metadata.name)).join("|") || "-"; // an empty pattern matches what is no pod
-}
 
 /** A regular expression for the names of a workload's pods, those of the past too. */
 export function podPattern({ kind, metadata }, pods) {

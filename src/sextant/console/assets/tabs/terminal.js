@@ -4,7 +4,7 @@ import { pathTo } from "../kinds.js";
 import { containersOf, podsOf } from "../pods.js";
 import { here, navigate } from "../router.js";
 import { address, button, choice, element, empty, fill, quiet } from "../ui/dom.js";
-import { library, libraryStyle, missingLibrary } from "../ui/libraries.js";
+import { library, libraryStyle } from "../ui/libraries.js";
 
 const [STDIN, STATUS, RESIZE] = [0, 3, 4];
 const SHELL = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash || exec sh"];
@@ -14,9 +14,8 @@ const NO_SHELL = /executable file not found|no such file or directory/;
 
 /** xterm.js in a frame of its own, whose policy allows inline styles. @param {HTMLElement} box @param {Send} send @param {AbortSignal} signal */
 async function emulator(box, send, signal) {
-  /** @type {[typeof import("@xterm/xterm") | null, typeof import("@xterm/addon-fit") | null]} */
+  /** @type {[typeof import("@xterm/xterm"), typeof import("@xterm/addon-fit")]} */
   const [xterm, addon] = await Promise.all([library("@xterm/xterm"), library("@xterm/addon-fit")]);
-  if (!xterm || !addon) return undefined;
   const frame = element("iframe", { title: "Terminal", src: "/assets/terminal.html" });
   await new Promise((resolve) => {
     frame.onload = resolve;
@@ -44,23 +43,6 @@ async function emulator(box, send, signal) {
   signal.addEventListener("abort", () => terminal.dispose());
   terminal.focus();
   return { write: (/** @type {Uint8Array} */ data) => terminal.write(data), resize };
-}
-
-/** The fallback: a line at a time, without a TTY. @param {HTMLElement} box @param {Send} send */
-function lineMode(box, send) {
-  const [output, decoder] = [element("pre"), new TextDecoder()];
-  const input = element("input", { "aria-label": "Command" });
-  input.addEventListener("keydown", ({ key }) => {
-    if (key !== "Enter") return;
-    output.append(`$ ${input.value}\n`);
-    send(STDIN, `${input.value}\n`);
-    input.value = "";
-  });
-  fill(box, output, input).before(missingLibrary("terminals, so commands are sent line by line"));
-  return {
-    write: (/** @type {Uint8Array} */ data) => output.append(decoder.decode(data, { stream: true })),
-    resize: undefined,
-  };
 }
 
 /** @param {import("../views/object.js").Tab} tab */
@@ -117,12 +99,13 @@ export default async function terminal({ object, nameOf, query, signal }) {
       if (socket?.readyState === WebSocket.OPEN) socket.send(message);
       else early.push(message);
     }
-    const screen = (await emulator(box, send, signal)) ?? lineMode(box, send);
+    const screen = await emulator(box, send, signal).catch((error) => void fill(status, error.message));
+    if (!screen) return;
     const parameters = new URLSearchParams({
       container: target,
       stdin: "true",
       stdout: "true",
-      [screen.resize ? "tty" : "stderr"]: "true",
+      tty: "true",
     });
     for (const word of SHELL) parameters.append("command", word);
     let ending = "The connection ended before the shell's exit code arrived.";
@@ -137,7 +120,7 @@ export default async function terminal({ object, nameOf, query, signal }) {
     );
     socket = session.socket;
     socket.onopen = () => {
-      screen.resize?.();
+      screen.resize();
       for (const message of early.splice(0)) session.socket.send(message);
       const files = isDebug ? `The files of ${container} are in /proc/1/root. ` : "";
       fill(status, quiet(`${files}Shift+Tab leaves the terminal.`));

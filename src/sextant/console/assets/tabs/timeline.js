@@ -3,7 +3,7 @@ import { kubernetes, prometheus, request, session, telemetry } from "../api.js";
 import { changeList, changesOf, summaryOf } from "../changes.js";
 import { problems } from "../findings.js";
 import { pathTo } from "../kinds.js";
-import { chartedPods, containersOf, podPattern, podsOf } from "../pods.js";
+import { containersOf, podPattern, podsOf } from "../pods.js";
 import { rolloutsOf } from "../rollouts.js";
 import { here, navigate } from "../router.js";
 import { Chart, fromMatrix, grid, MARGINS, onGrid } from "../ui/chart.js";
@@ -61,8 +61,7 @@ export default async function timeline(tab) {
   let requests = Promise.resolve(/** @type {any} */ ({}));
   const window = Math.max(90, 2 * times.step);
   const pattern = () => podPattern(object, pods);
-  let charted = "";
-  const selector = () => `namespace=${JSON.stringify(namespace)},pod=~${JSON.stringify(charted)}`;
+  const selector = () => `namespace=${JSON.stringify(namespace)},pod=~${JSON.stringify(pattern())}`;
   const period = (end = times.end, length = seconds) => ({
     namespace,
     pods: pattern(),
@@ -255,7 +254,6 @@ export default async function timeline(tab) {
 
   poll(15, signal, async () => {
     [times, pods] = [gridNow(), await podsOf(object, signal).catch(() => pods)];
-    charted = await chartedPods(object, pods);
     requests = measureRequests();
     await Promise.all(lanes.map(({ node, load }) => show(node, load, refill)));
   });

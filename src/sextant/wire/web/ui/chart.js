@@ -1,7 +1,7 @@
 // A time series chart, drawn by uPlot. The pointer reads all values at one moment; dragging zooms.
 import { button, element, fill, quiet } from "./dom.js";
 import { bytes, localTime, moment, number, palette, short } from "./format.js";
-import { library, libraryStyle, missingLibrary } from "./libraries.js";
+import { library, libraryStyle } from "./libraries.js";
 
 /**
  * @typedef {{start: number, end: number, step: number}} Grid Unix times and the distance of samples, in seconds.
@@ -41,12 +41,10 @@ export const MARGINS = { left: 64, right: 14 };
 const BINARY_STEPS = Array.from({ length: 60 }, (_, power) => 2 ** power);
 const FONT = "11px Inter, system-ui, sans-serif";
 
-/** @type {Promise<typeof import("uplot") | undefined> | undefined} */
+/** @type {Promise<typeof import("uplot")> | undefined} */
 let loading;
 const load = () =>
-  (loading ??= Promise.all([library("uplot"), libraryStyle("uplot")]).then(([module]) => module?.default));
-
-export const hasCharts = async () => Boolean(await load());
+  (loading ??= Promise.all([library("uplot"), libraryStyle("uplot")]).then(([module]) => module.default));
 
 /** The parameters of a range query of at most `steps` steps, the last of them at `end`. @returns {Grid} */
 export function grid(/** @type {number} */ end, /** @type {number} */ seconds, steps = 250) {
@@ -134,32 +132,17 @@ export class Chart {
   }
 
   async draw() {
-    const Plot = await load();
+    const Plot = await load().catch((error) => void fill(this.legend, quiet(error.message)));
+    if (!Plot) return;
     for (const [place, one] of this.series.entries()) {
       this.legend.children[place].ariaPressed = String(!this.hidden.has(one.label));
     }
-    if (!Plot) return this.listLatest();
     this.plot?.destroy();
     this.plot = undefined;
     if (!this.area.clientWidth) return; // not on the page, or no longer
     const data = [timesOf(this.times), ...stacked(this.shown, this.seriesBelow())];
     this.plot = new Plot(this.configuration(Plot), /** @type {any} */ (data), this.area);
     this.plot?.over.addEventListener("click", (event) => this.options.pick?.(this.timeAt(event.offsetX)));
-  }
-
-  /** Stands in for the plot. It leaves out series that have ended, as a deleted pod's has. A page gets one notice. */
-  listLatest() {
-    this.node.classList.add("plain");
-    this.area.ariaHidden = "true"; // it stays, as its width tells when the chart has come onto the page
-    this.legend.className = "legend list";
-    for (const [place, { values }] of this.series.entries()) {
-      const hasEnded = values.slice(-2).every((sample) => sample === null);
-      this.legend.children[place].toggleAttribute("hidden", hasEnded);
-    }
-    const main = this.node.closest("main");
-    if (main && !main.querySelector(".missing-library")) {
-      main.prepend(missingLibrary("charts, so only the latest values are shown"));
-    }
   }
 
   /** For each series that is shown, the place of the one that it is stacked on, or -1. */

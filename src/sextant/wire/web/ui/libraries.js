@@ -1,17 +1,17 @@
-// Loads the libraries in `lib`. A build without access to npm's registry has none: each user has a plain fallback.
-import { code, element } from "./dom.js";
+// Loads the libraries in `lib`, which the build has fetched.
+import { element } from "./dom.js";
 
 /** @param {string} name The package's name. @param {string} extension */
 export const libraryUrl = (name, extension) =>
   new URL(`lib/${name.replace("@", "").replace("/", "-")}.${extension}`, import.meta.url).href;
 
-/** @param {string} name @returns {Promise<any>} The module, or null if it is not installed. */
+/** @param {string} name @returns {Promise<any>} */
 export async function library(name) {
   try {
     return await import(libraryUrl(name, "js"));
-  } catch (error) {
-    console.warn(`${name} is not available`, error);
-    return null;
+  } catch (cause) {
+    const remedy = "If Sextant was installed with SEXTANT_WEB_LIBRARIES=0, install it again without that.";
+    throw new Error(`The library ${name} could not be loaded. ${remedy}`, { cause });
   }
 }
 
@@ -23,16 +23,3 @@ export function libraryStyle(name, target = document) {
     );
   });
 }
-
-/** @param {string} what */
-export const missingLibrary = (what) =>
-  element(
-    "p",
-    { class: "note missing-library" },
-    `This installation was built without the library for ${what}. `,
-    "To get it, install Sextant again with ",
-    code("SEXTANT_WEB_LIBRARIES=1"),
-    " and without the installer's cache. If npm's registry is out of reach, name a mirror in ",
-    code("npm_config_registry"),
-    ".",
-  );
