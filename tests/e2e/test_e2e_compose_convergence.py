@@ -246,8 +246,8 @@ def test_an_edited_hook_does_not_run_with_its_containers_approval(compose):
 def test_dev_runs_the_pre_stop_of_the_containers_that_it_replaces(compose):
     compose.define(db=service(volumes=[".:/out"], pre_stop=[{"command": "touch /out/saved"}]))
     compose("up -d")
-    compose.define("plain.yaml", db=service())
-    compose.dev("--once -f plain.yaml")
+    compose.define("compose.plain.yaml", db=service())
+    compose.dev("--once -f compose.plain.yaml")
     assert (compose.folder / "saved").exists()
 
 

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from tests.e2e.test_e2e_compose_meaning import Folder, without_root
-from tests.e2e.test_e2e_dev_written_files import ELSEWHERE, FILES, cluster, deployed_by, run_unnoticed  # noqa: F401
+from tests.e2e.test_e2e_dev_written_files import ELSEWHERE, FILES, cluster, run_unnoticed  # noqa: F401
 from tests.e2e.test_e2e_rootless import machine  # noqa: F401 - a fixture
 from tests.support import written_files
 from tests.support.clusters import Cluster, Lines, needs_node, until

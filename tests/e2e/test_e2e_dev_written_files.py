@@ -102,35 +102,18 @@ def deployed_by(release, cluster):
         database.executescript("create table notes (text); insert into notes values ('a')")
     project.once(*FLAGS)
     assert project.ask(f"{URL}/add/b") == "v1 ab"
-    upgraded = cluster.sextant("upgrade", "--force", timeout=400)
+    upgraded = cluster.sextant("upgrade", timeout=400)
     assert upgraded.code == 0, upgraded.err
     project.cluster = cluster
-    keeps_files = "sextant.dev/keep-files" in project.get("pods")[0]["metadata"]["annotations"]
-    assert ("project notes: its containers lose their files" in upgraded.err) == (not keeps_files)
     return project
 
 
-@pytest.mark.parametrize(
-    "role", ["fourth", pytest.param("fifth", marks=pytest.mark.long), pytest.param("last", marks=pytest.mark.long)]
-)
-def test_any_file_outlasts_a_container_of_an_earlier_release(cluster, release_tree, role):
-    project = deployed_by(release_tree(role), cluster)
+def test_any_file_outlasts_a_container_of_the_last_release(cluster, last_release):
+    project = deployed_by(last_release, cluster)
     files = write_any_files(project, seed=2)
     replaced = project.dev("--once", *FLAGS)
     assert replaced.code == 0, replaced.err
-    assert until(lambda: project.ask(URL), 120) == "v1 ab"  # the Service may still lead to the frozen container
+    assert until(lambda: project.ask(URL), 120) == "v1 ab"
     assert written_files.lost(project.folder, files) == []
     assert project.dev("--delete").code == 0  # only this waits for what the runtime salvages of that container
     assert {name for name, _ in written_files.set_aside(project.folder)} <= files.keys()
-
-
-@pytest.mark.long
-def test_a_restart_first_copies_from_a_container_that_keeps_no_files(cluster, release_tree):
-    project = deployed_by(release_tree("fourth"), cluster)
-    run_unnoticed(project, "-c", "import os; os.open('closed', os.O_CREAT, 0)")
-    assert "notes is kept" in project.sextant("compose", "restart", code=1).err
-    assert project.ask(f"{URL}/add/c") == "v1 abc"
-    project.write({".sextant-files.yaml": "disposable: [closed]"})
-    project.sextant("compose", "restart")
-    project.once(*FLAGS)
-    assert project.ask(URL) == "v1 abc"

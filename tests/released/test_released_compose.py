@@ -64,29 +64,21 @@ def upgrade(compose, cluster):
     compose.cluster = cluster
 
 
-def deploy(compose, tool):
-    command = compose.command("up -d")
-    if tool == "dev":
-        command[command.index("compose") :] = ["dev", "--once", "--no-install"]
-    done = compose.cluster.run(command, timeout=300)
-    assert done.code == 0, done.err
-
-
 @needs_buildah
-@pytest.mark.parametrize("tool", ["compose", "dev"])
-def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, last_release, tmp_path, tool):
+@pytest.mark.parametrize("form", ["containers", "workloads"])
+def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, last_release, tmp_path, form):
     compose = Compose(on_release(last_release, cluster), tmp_path / "shop")
     (compose.folder / "api").mkdir()
     (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\nUSER 0\n")
     compose.define(api=service(build="api"))
-    deploy(compose, tool)
+    compose.start(form)
     compose("exec api touch /note")
 
     upgrade(compose, cluster)
     for _ in range(2):
-        deploy(compose, tool)
+        compose.start(form)
         compose("exec api test -e /note")
 
     compose.define(api=service(build="api", stop_grace_period="10s"))
-    deploy(compose, tool)
+    compose.start(form)
     compose("exec api test ! -e /note")

@@ -104,7 +104,7 @@ def test_only_lingering_pods_leave_files_on_the_nodes_that_they_may_run_on():
         (["near"], "Unknown", "call", 503, ""),
         (["*"], "True", "call", 503, "the node far cannot be asked: refused"),
         (["*"], "True", "call", 403, "the node far cannot be asked: refused"),
-        (["*"], "True", "call", 404, ""),
+        (["*"], "True", "call", 404, "cannot be asked"),
         (["*"], "True", "list", 403, "are not copied, and stay on their node: refused"),
         (None, "True", "list", 403, "are not copied"),
         ([], "True", "list", 403, ""),

@@ -1,6 +1,5 @@
 """A node of an older release ignores the annotations for Compose, and ``dev`` says so."""
 
-from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -12,39 +11,6 @@ from sextant.api import docker_annotations
 from sextant.apimachinery.status import failure
 from sextant.cluster.layout import Layout
 from sextant.node.machine.registration import Health, NodeInfo, node_status
-
-
-async def test_an_older_node_is_refused_for_a_bind_mount_and_named_for_an_alias(tmp_path):
-    status = node_status(NodeInfo("old", "127.0.0.1", 1, "10.244.0.0/24", tmp_path), {}, [], Health())
-    client = SimpleNamespace(list=AsyncMock(return_value={"items": [{"metadata": {"name": "old"}, "status": status}]}))
-    deployment, service = workloads.generate_workload("web", 80)
-    deployment["spec"]["template"]["metadata"]["annotations"] = {docker_annotations.SHARED_FOLDERS: "folder"}
-    service["metadata"]["annotations"] = {docker_annotations.DNS_ALIASES: "www"}
-    assert status["declaredFeatures"] == sorted(status["declaredFeatures"]), "the API demands it"
-    assert await check_node_support(client, [deployment, service], Layout(tmp_path)) == []
-
-    status["declaredFeatures"].remove(docker_annotations.NODE_FEATURE)
-    with pytest.raises(DevError, match=r"node old runs an older Sextant.* deployment/web needs: restart it .* down"):
-        await check_node_support(client, [deployment, service], Layout(tmp_path))
-    (warning,) = await check_node_support(client, [service], Layout(tmp_path))
-    assert "ignores sextant.dev/dns-aliases" in warning
-
-
-@pytest.mark.parametrize("features", [[], [docker_annotations.LIFECYCLE_FEATURE]])
-async def test_an_older_node_is_refused_for_a_secret_that_only_its_owner_may_read(tmp_path, features):
-    status = node_status(NodeInfo("old", "127.0.0.1", 1, "10.244.0.0/24", tmp_path), {}, [], Health())
-    status["declaredFeatures"] = [docker_annotations.NODE_FEATURE, *features]
-    client = Mock(list=AsyncMock(return_value={"items": [{"metadata": {"name": "old"}, "status": status}]}))
-    deployment, _ = workloads.generate_workload("web", 80)
-    template, secret = deployment["spec"]["template"], {"secretName": "key", "defaultMode": 0o444}
-    template["metadata"]["annotations"] = {docker_annotations.FILE_OWNERS: "key=1:2", docker_annotations.RESTART: "no"}
-    template["spec"]["volumes"] = [{"name": "key", "secret": secret}]
-    (warning,) = await check_node_support(client, [deployment], Layout(tmp_path))
-    assert "runs an older Sextant" in warning
-
-    secret["defaultMode"] = 0o440
-    with pytest.raises(DevError, match=r"nothing is deployed.*file-owners, which deployment/web needs"):
-        await check_node_support(client, [deployment], Layout(tmp_path))
 
 
 async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(tmp_path):

@@ -9,12 +9,11 @@ import orjson
 
 from sextant._compose.errors import RefusalError
 from sextant.client._remotecommand import V5
-from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import UpgradeRefusedError, WebSocket
+from sextant.wire.http.messages import WebSocket
 
 
 class NoContainerError(SextantError):
@@ -25,7 +24,6 @@ class LocalRuntime:
     """A client of the runtime. Unlike the node's own, it loads neither gRPC nor the CRI's schema."""
 
     def __init__(self, layout: Layout) -> None:
-        self._layout = layout
         self._http = HttpClient(f"unix://{layout.cri_socket}")
 
     async def call(self, method: str, request: JSONObject, service: str = "RuntimeService") -> JSONObject:
@@ -50,11 +48,7 @@ class LocalRuntime:
     async def stream(self, method: str, request: JSONObject) -> WebSocket:
         """Open the stream of an ``Exec`` or ``Attach``."""
         url = (await self.call(method, request))["url"]
-        try:
-            return await self._http.websocket(urlsplit(url).path, subprotocols=[V5])
-        except UpgradeRefusedError as error:
-            upgrade = to_type("upgrade", layout=self._layout)
-            raise RefusalError(f"the node refuses the stream, as an older release does: run '{upgrade}'") from error
+        return await self._http.websocket(urlsplit(url).path, subprotocols=[V5])
 
     async def signal(self, container_id: str, name: str) -> None:
         await self.call("SignalContainer", {"containerId": container_id, "signal": name})

@@ -2,8 +2,7 @@
 
 A container keeps its files while its pod lasts, and the next pod has those of the next image, which is built from the
 folder. So the data is copied before each build. A container that has data is stopped before it is replaced or removed,
-and copied once more: then no write comes too late, and the database never has two writers. A container whose files
-would end with its process is frozen instead.
+and copied once more: then no write comes too late, and the database never has two writers.
 
 Other containers end unannounced: one without data serves through a rollout, and any pod may be deleted or evicted.
 The node keeps their files, for a successor or until they are copied and discarded here. If the pod was replaced,
@@ -26,8 +25,6 @@ from sextant._project.copy_back.pods import execute, reader_of
 from sextant._project.copy_back.sources import Sources, copy_scope
 from sextant._project.copy_back.writers import (
     Writer,
-    adopt,
-    copied_folders,
     deployed_folder,
     ended_writers_of,
     services_everywhere,
@@ -74,9 +71,6 @@ class ApplicationData:
         self._tell = tell
         self._told: set[str] = set()
         self._stopped: set[str] = set()
-        self._frozen: set[tuple[str, str]] = set()
-        self._unmarked_folders: dict[str, str] = {}
-        """For the containers without a mark, the folder of each source."""
         self._last_copies: dict[tuple[str, str], bool] = {}
         """For the containers that were read after their end, whether all has arrived."""
         self.holders: set[str] = set()
@@ -208,14 +202,12 @@ class ApplicationData:
         return {writer.source for writer in holders}
 
     async def resume(self) -> None:
-        """Let the containers run that ``hand_over`` has stopped or frozen, if they are still there."""
+        """Let the containers run that ``hand_over`` has stopped, if they are still there."""
         stopped, self._stopped = self._stopped, set()
-        frozen, self._frozen = self._frozen, set()
+        if not stopped:
+            return
         try:
-            for service in await services_everywhere(self._client, *self._place) if stopped else ():
-                for writer in writers_of(service):
-                    if writer.key in frozen and writer.is_running:
-                        await writer.files(self._client).signal("CONT")
+            for service in await services_everywhere(self._client, *self._place):
                 if service.name in stopped and not service.is_only_created:
                     restarted = {meta.uid(replica.pod) for replica in service.current_replicas}
                     self._last_copies = {key: ok for key, ok in self._last_copies.items() if key[0] not in restarted}
@@ -224,21 +216,14 @@ class ApplicationData:
             self._tell(f"warning: {', '.join(sorted(stopped))} may still be stopped: {one_sentence(error)}")
 
     async def _writers(self) -> list[Writer]:
-        """Return the containers to copy from. Those whose files a stop of their service would delete come first."""
-        services = await services_everywhere(self._client, *self._place) if self._build_cache else []
-        writers = [writer for service in services for writer in writers_of(service)]
-        if not writers or copy_scope() == "none":
+        """Return the containers to copy from."""
+        if not self._build_cache or copy_scope() == "none":
             return []
-        if not all(writer.mark for writer in writers) and (folder := await self._folder()):
-            self._unmarked_folders = await asyncio.to_thread(copied_folders, folder, self._place[0])
-        known = (writer for writer in writers if writer.mark or writer.source in self._unmarked_folders)
-        return sorted(known, key=lambda writer: writer.keeps_files)
+        services = await services_everywhere(self._client, *self._place)
+        return [writer for service in services for writer in writers_of(service)]
 
     async def _must_halt(self, writer: Writer) -> bool:
         """Whether a container's last copy must come before its replacement, and cannot follow it."""
-        if not (writer.is_running or writer.keeps_files):
-            self._tell_once(f"warning: what {writer.name} has written, if anything, was lost when its container ended")
-            return False
         if writer.is_running and writer.leaves_files and writer.source not in self.late_sources:
             with contextlib.suppress(*FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
                 copier = await self._copy_from(writer, writer.pod, Occasion.BEFORE_END)
@@ -261,11 +246,6 @@ class ApplicationData:
 
     async def _halt(self, writer: Writer) -> contextlib.AbstractAsyncContextManager[JSONObject]:
         """End a container's writing, and return the pod by way of which its files are read."""
-        if not writer.keeps_files:
-            self._stopped.add(writer.name)
-            self._frozen.add(writer.key)
-            await writer.files(self._client).signal("STOP")
-            return contextlib.nullcontext(writer.pod)
         if writer.service and any(replica.state is not State.EXITED for replica in writer.service.replicas):
             self._stopped.add(writer.name)
             await stop_service(self._client, writer.service)
@@ -278,10 +258,7 @@ class ApplicationData:
         if not (folder := await self._folder()):
             self._tell_once(f"warning: what {writer.name} has written is not copied, as its folder is not here")
             return None
-        if writer.mark:
-            sources = msgspec.json.decode(writer.mark, type=Sources)
-        else:
-            sources = await adopt(self._client, writer, self._unmarked_folders[writer.source])
+        sources = msgspec.json.decode(writer.mark, type=Sources)
         run = partial(execute, self._client, pod, writer.container["name"])
         copier = CopyBack(
             run, sources, folder, may_write_code=copy_scope() == "all", occasion=occasion, is_rolled_back=is_rolled_back

@@ -25,8 +25,8 @@ Digests = dict[str, str]
 VersionList = Literal["settled", "shared", "aside"]
 """The lists that a container keeps of its files' versions; see docs/format/node.md."""
 
-# Prints the time of the first start, the entries, and the errors, with a NUL between them. An earlier release has not
-# marked its start. The time at which the supervisor was unpacked is earlier, so it misses no file.
+# Prints the time of the first start, the entries, and the errors, with a NUL between them. Without a mark of the start,
+# it takes the time at which the supervisor was unpacked. That is earlier, so it misses no file.
 _LIST = r"""
 export TZ=UTC LC_ALL=C
 "$box" stat -c %z "$state/started" 2>/dev/null || "$box" stat -c %z "$0" || exit
@@ -43,7 +43,6 @@ _HEADERS = r"""while IFS= read -r -d '' file; do "$box" head -c 16 "$file" | "$b
 _READ_LISTS = r"""for list; do [ ! -e "$state/$list" ] || "$box" cat "$state/$list" || exit; printf '\0'; done"""
 _APPEND = 'umask 0; "$box" cat >>"$state/$1"'
 _MARK_START = '[ -e "$state/started" ] || : >"$state/started"'
-_SIGNAL = 'read -r pid <"$state/pid" && kill "-$1" "-$pid"'
 
 _DIGEST_LINE = re.compile(r"([0-9a-f]{64})  \.//")
 _NEXT_ERROR = re.compile(r"\n(?=(?:find|stat|xargs): )")
@@ -133,10 +132,6 @@ class ContainerFiles:
     async def mark_start(self) -> None:
         """Count the files as the image's, in a container whose program is not the supervisor."""
         await self._run(_MARK_START)
-
-    async def signal(self, name: Literal["STOP", "CONT"]) -> None:
-        """Send a signal to the application's process group."""
-        await self._run(_SIGNAL, name)
 
     async def _run_on(self, script: str, names: Collection[str]) -> bytes:
         paths = "".join(f".//{name}\0" for name in names)

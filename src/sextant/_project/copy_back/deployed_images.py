@@ -1,7 +1,7 @@
 """Which of a project's deployed images run a copy of a source folder.
 
 The folder cannot tell: it may have been renamed, or have got a Dockerfile, since the build. So each deployment enters
-its images in the project's record. An image without an entry, such as an earlier release's, is itself asked.
+its images in the project's record. An image without an entry is itself asked.
 """
 
 import contextlib

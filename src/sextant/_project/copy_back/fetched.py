@@ -116,7 +116,7 @@ class FetchedFiles:
         for writer in writers:
             image = writer.container["image"]
             folder = folders.get(source_of(image))
-            if image in images or (folder and writer.is_copied):  # ``application_data`` reads such a container
+            if image in images:
                 continue
             images[image] = None
             try:
@@ -129,7 +129,7 @@ class FetchedFiles:
                 continue
             if language and root:
                 images[image] = SourceCopy(folder or ".", language)
-            elif language:  # 0.1.0 recorded no folder
+            elif language:
                 await require_consent(writer.name, "its folder is unknown", self.tell, self.confirm)
         return images
 
@@ -143,7 +143,7 @@ class FetchedFiles:
                 identifier = _status_of(writer).get("containerID", "")
                 is_salvaged = identifier.startswith(_OWN_RUNTIME) and salvaged.covers(writer)
                 is_mounted = any(map(PurePosixPath(APP).is_relative_to, writer.mounts()))
-                is_safe = is_salvaged or is_mounted or writer.mark or writer.is_read_only
+                is_safe = is_salvaged or is_mounted or writer.is_copied or writer.is_read_only
                 if identifier and source_of(container["image"]) and not is_safe:
                     writers.append(writer)
         return writers

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from http import HTTPStatus
 
 import msgspec
 
@@ -12,7 +11,7 @@ from sextant.api._workloads.rollout import condition
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import FILES_LINGER, annotation
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError, suppress_status
+from sextant.apimachinery.status import StatusError
 from sextant.client.resources import NODES
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import one_sentence
@@ -73,12 +72,10 @@ async def _ask(client: RestClient, node: JSONObject, namespace: str) -> Listing:
     if not condition(node, "Ready", "True"):
         return Listing(gaps=[f"the node {name} is not ready"])
     try:
-        with suppress_status(HTTPStatus.NOT_FOUND):  # an earlier release keeps none
-            listed = await client.call("GET", _path(name, namespace))
-            return Listing(msgspec.convert(listed["items"], list[Holder]))
+        listed = await client.call("GET", _path(name, namespace))
     except StatusError as error:
         return Listing(gaps=[f"the node {name} cannot be asked: {one_sentence(error)}"])
-    return Listing()
+    return Listing(msgspec.convert(listed["items"], list[Holder]))
 
 
 def _keeps_files(node: JSONObject) -> bool:

@@ -107,7 +107,7 @@ class SalvagedFiles:
         return any(node and node.effective_node_name == writer.pod["spec"].get("nodeName") for node in asked)
 
     async def request_existing(self) -> bool:
-        """Ask for the files of pods without a request, such as an earlier release's. Return whether any got one."""
+        """Ask for the files of pods that have no request yet. Return whether any got one."""
         name, namespace = self._project
         pods = [pod for pod in await self._pods() if not self._is_requested(pod)]
         if not (pods and self._layout):

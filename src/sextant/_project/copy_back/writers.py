@@ -1,8 +1,4 @@
-"""Finds the containers that run a copy of a source folder, also those that release 0.2.0 has deployed.
-
-Such an earlier container has the supervisor, but no mark that names its folder and no list of its image's versions, and
-its files end with its process. The project's folder and a second container of its image supply what is missing.
-"""
+"""Finds the containers that run a copy of a source folder."""
 
 import os
 from collections.abc import Iterator
@@ -11,10 +7,8 @@ from functools import partial
 from http import HTTPStatus
 from pathlib import Path, PurePosixPath
 
-from sextant._project.copy_back.accounting import has_image_digest
 from sextant._project.copy_back.container import ContainerFiles
-from sextant._project.copy_back.pods import execute, image_reader_of
-from sextant._project.copy_back.sources import Sources
+from sextant._project.copy_back.pods import execute
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import SYNC_ANNOTATION
 from sextant._project.records import read_record, run_lock
@@ -61,8 +55,8 @@ class Writer:
 
     @property
     def is_copied(self) -> bool:
-        """Whether its files go to the folder: it is marked, or is supervised and too old to be marked."""
-        return bool(self.mark or (self.token and not self.keeps_files))
+        """Whether its files go to the folder: it is marked, and they can be read after it has stopped."""
+        return bool(self.mark) and self.keeps_files
 
     @property
     def keeps_files(self) -> bool:
@@ -124,7 +118,7 @@ def writers_of(service: ProjectService) -> Iterator[Writer]:
 
 def ended_writers_of(pod: JSONObject) -> list[Writer]:
     writers = (Writer(meta.name(pod), pod, container) for container in pod["spec"]["containers"])
-    return [writer for writer in writers if writer.mark and writer.keeps_files and not writer.is_read_only]
+    return [writer for writer in writers if writer.is_copied and not writer.is_read_only]
 
 
 async def deployed_folder(client: RestClient, project: str, namespace: str, build_cache: Path | None) -> Path | None:
@@ -150,17 +144,3 @@ def _runs_as_copy(source: Source) -> bool:
     except DevError:  # an edit has broken it since, and its container may still have data
         return True
     return bool(generated and generated.rebuilt_for)
-
-
-async def adopt(client: RestClient, writer: Writer, folder: str) -> Sources:
-    """Give a running container without a mark the versions of its image. Return the mark that it would have now."""
-    path = await writer.files(client, APP_LINK).real_path()
-    files = writer.files(client, path)
-    (settled,) = await files.versions("settled")
-    if not settled:
-        async with image_reader_of(client, writer.pod, writer.container) as reader:
-            image = Writer(writer.name, reader, writer.container).files(client, path)
-            listing = await image.listing(with_dependencies=False)
-            digests = await image.digests([name for name in listing.files if has_image_digest(name, listing)])
-        await files.record("settled", digests)
-    return Sources(path, folder)

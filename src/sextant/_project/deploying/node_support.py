@@ -1,6 +1,5 @@
-"""Whether the local cluster's nodes honour the annotations that objects have. Those of older releases do not."""
+"""Whether the local cluster's nodes honour the annotations that objects have. Another runtime may not."""
 
-import stat
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
@@ -16,14 +15,6 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
-
-_ESSENTIAL = (docker.SHARED_FOLDERS, docker.FILL_VOLUMES, docker.USER)
-"""Without these a bind mount lacks its limits, a volume its files, and a container its user."""
-_OTHERS = (docker.STAYS_COMPLETED, docker.STOP_SIGNAL, docker.ALL_PORTS, docker.DNS_ALIASES)
-_LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_UDP, docker.KEEP_FILES)
-"""Those of ``LIFECYCLE_FEATURE`` whose loss is worth a warning."""
-_OWNERS = (docker.FILE_OWNERS,)
-_TMPFS = (docker.TMPFS_OWNERS,)
 
 
 async def check_node_support(
@@ -51,14 +42,9 @@ def _check_separation(objects: Sequence[JSONObject], dispensable: Collection[str
 
 
 async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
-    warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
     await _require_tmpfs_owners(client, objects, layout)
-    with suppress_status(HTTPStatus.FORBIDDEN):  # without the annotations above, deploying takes no rights to nodes
-        private = [obj for obj in objects if _has_private_files(obj)]
-        await _check(client, private, layout, docker.OWNERS_FEATURE, _OWNERS, essential=_OWNERS)
-        warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
-        warnings = warnings or await _check(client, objects, layout, docker.OWNERS_FEATURE, _OWNERS)
-        return warnings or await _check_runtimes(client, objects)
+    with suppress_status(HTTPStatus.FORBIDDEN):  # without such a tmpfs, deploying takes no rights to nodes
+        return await _check_runtimes(client, objects)
     return ["you may not list the nodes, so it is not checked that they keep the files of a container that restarts"]
 
 
@@ -66,27 +52,20 @@ async def _require_tmpfs_owners(client: RestClient, objects: Sequence[JSONObject
     """Raise if a node would leave a tmpfs that has an owner or mode open to all users."""
     if not (users := [obj for obj in objects if docker.annotation(pod_template(obj) or obj, docker.TMPFS_OWNERS)]):
         return
-    await _check(client, users, layout, docker.TMPFS_FEATURE, _TMPFS, essential=_TMPFS)
+    nodes = (await client.list(NODES))["items"]
+    if outdated := [node["metadata"]["name"] for node in nodes if _is_outdated(node, docker.TMPFS_FEATURE)]:
+        down = to_type("down", layout=layout)
+        up = to_type("up", "--detach", layout=layout)
+        raise DevError(
+            f"nothing is deployed, as the node {', '.join(outdated)} runs an older Sextant, and ignores "
+            f"{docker.TMPFS_OWNERS}, which {describe(users[0])} needs: "
+            f"restart it with this version, by '{down}' and '{up}' on its machine"
+        )
     for name, runtime in (await _other_runtimes(client)).items():
         raise DevError(
             f"nothing is deployed, as the node {name} runs {runtime}, which cannot set the owner or mode of the tmpfs "
             f"of {describe(users[0])}: restate that mount without them"
         )
-
-
-def _has_private_files(obj: JSONObject) -> bool:
-    """Whether ``FILE_OWNERS`` names a volume whose mode would shut its owner out, if the files stayed root's."""
-    template = pod_template(obj) or obj
-    if not (owned := {entry.partition("=")[0] for entry in docker.listed_names(template, docker.FILE_OWNERS)}):
-        return False
-    volumes = (volume for volume in template.get("spec", {}).get("volumes") or () if volume["name"] in owned)
-    sources = (volume.get(kind) or {} for volume in volumes for kind in ("secret", "configMap", "projected"))
-    return any(not source.get("defaultMode", stat.S_IROTH) & stat.S_IROTH for source in sources)
-
-
-async def nodes_lend_ports(client: RestClient) -> bool:
-    """Whether the nodes are known to lend the registry's port, which came with ``LIFECYCLE_FEATURE``."""
-    return await nodes_have(client, docker.LIFECYCLE_FEATURE)
 
 
 async def nodes_have(client: RestClient, feature: str) -> bool:
@@ -113,26 +92,6 @@ async def _other_runtimes(client: RestClient) -> dict[str, str]:
         for node in (await client.list(NODES))["items"]
     }
     return {name: runtime for name, runtime in runtimes.items() if runtime and not runtime.startswith("sextant")}
-
-
-async def _check(
-    client: RestClient,
-    objects: Sequence[JSONObject],
-    layout: Layout,
-    feature: str,
-    keys: Sequence[str],
-    essential: Sequence[str] = _ESSENTIAL,
-) -> list[str]:
-    users = {key: describe(obj) for obj in objects for key in keys if docker.annotation(pod_template(obj) or obj, key)}
-    nodes = (await client.list(NODES))["items"] if users else []
-    if not (outdated := [node["metadata"]["name"] for node in nodes if _is_outdated(node, feature)]):
-        return []
-    cause = f"the node {', '.join(outdated)} runs an older Sextant, and ignores"
-    down, up = to_type("down", layout=layout), to_type("up", "--detach", layout=layout)
-    remedy = f"restart it with this version, by '{down}' and '{up}' on its machine"
-    if key := next((key for key in essential if key in users), None):
-        raise DevError(f"nothing is deployed, as {cause} {key}, which {users[key]} needs: {remedy}")
-    return [f"{cause} {', '.join(users)}: {remedy}"]
 
 
 def _is_outdated(node: JSONObject, feature: str) -> bool:

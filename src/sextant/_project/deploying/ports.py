@@ -4,11 +4,10 @@ import contextlib
 import enum
 import ipaddress
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from sextant._docker.model.ports import TLS_PORTS, looks_like_registry
 from sextant._project.deploying.low_ports import is_bound
-from sextant._project.deploying.node_support import nodes_lend_ports
 from sextant._project.errors import DevError
 from sextant._project.manifests.workloads import (
     PROJECT_LABEL,
@@ -84,8 +83,6 @@ async def read_ownership(client: RestClient, layout: Layout) -> Ownership:
             if error.reason not in ("NotFound", "Forbidden"):
                 raise
     table = port_table(load_settings(layout) or ClusterSettings(), layout)
-    if not await nodes_lend_ports(client):
-        table = tuple(replace(row, is_lendable=False) for row in table)
     return Ownership.configured(table, config_maps)
 
 

@@ -131,7 +131,7 @@ class Pipeline(ProjectPipeline):
 
         def may_end(writer: Writer) -> bool:
             name = writer.source
-            if name not in release.artifacts or not writer.mark:
+            if name not in release.artifacts:
                 return True
             if last:
                 return last.project != release.project or last.build_ids.get(name) != release.build_ids[name]
