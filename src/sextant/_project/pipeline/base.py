@@ -1,19 +1,17 @@
-"""The steps that every deployment of a project has: read it, check it, build it, and assemble its objects.
+"""The steps of a deployment before its objects are applied: check the project, assemble it, and prepare the node.
 
-A subclass runs them in ``_run``, and decides how the objects are applied and when that has succeeded. ``dev`` waits
-until the project answers, and rolls back otherwise. ``compose`` starts services in order, and judges nothing.
+``dev``'s pipeline calls them, applies the objects, and waits until the project answers.
 """
 
-import abc
 import asyncio
 import typing
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from http import HTTPStatus
 from pathlib import Path
 
 from sextant._project.builds.building import Artifact, input_snapshot
 from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Project, Release, read_project
+from sextant._project.builds.release import Project, Release
 from sextant._project.builds.updates import UpdateRecorder
 from sextant._project.containers.demands import refuse_unmet
 from sextant._project.copy_back.application_data import ApplicationData
@@ -28,7 +26,7 @@ from sextant._project.deploying.low_ports import (
     lowest_port,
     require_low_ports,
 )
-from sextant._project.deploying.networks import join_networks, leave_other_networks, require_networks
+from sextant._project.deploying.networks import join_networks, require_networks
 from sextant._project.deploying.node_support import check_node_support
 from sextant._project.deploying.ownership import Owner
 from sextant._project.deploying.ports import (
@@ -40,10 +38,9 @@ from sextant._project.deploying.ports import (
 from sextant._project.deploying.pulls import LoginPulls
 from sextant._project.deploying.remote_claims import remote_claims
 from sextant._project.deploying.target import Target
-from sextant._project.errors import ending_with
 from sextant._project.manifests import workloads
 from sextant._project.pipeline.assembly import assemble
-from sextant._project.pipeline.external_claims import require_external, share_client_volumes
+from sextant._project.pipeline.external_claims import require_external
 from sextant._project.pipeline.image_advice import missing_image_hints, replaced_images
 from sextant._project.pipeline.release_builder import ReleaseBuilder
 from sextant._project.sources.project import Source
@@ -65,10 +62,8 @@ from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cri import _folder_users
-from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
-from sextant.wire.http.messages import TransportError
 
 
 class HandOver(typing.Protocol):
@@ -77,8 +72,8 @@ class HandOver(typing.Protocol):
     async def __call__(self, layout: Layout, place: tuple[str, str], *, keeps_files: bool) -> None: ...
 
 
-class ProjectPipeline(abc.ABC):
-    """Builds and deploys one project to one cluster."""
+class ProjectPipeline:
+    """The builder, the deployer and the copiers of one project in one cluster, with the steps that use them."""
 
     def __init__(
         self,
@@ -90,7 +85,9 @@ class ProjectPipeline(abc.ABC):
         hand_over: HandOver | None = None,
     ) -> None:
         self._hand_over = hand_over
-        self.options, self.target, self.client = options, target, client
+        self.options = options
+        self.target = target
+        self.client = client
         self.progress = cache.progress
         self.updates = UpdateRecorder(client, options, target.namespace)
         copies_back = target.is_local and not options.trust.is_strict
@@ -109,64 +106,12 @@ class ProjectPipeline(abc.ABC):
             client, options.name, target.namespace, layout, self.progress, options.trust.confirm
         )
         self._told: set[str] = set()
-        root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
-        self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
-
-    @abc.abstractmethod
-    async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
-        """Build and apply a release that has just been read."""
-
-    @abc.abstractmethod
-    async def _clean_up(self, release: Release | None) -> list[str]:
-        """Delete what earlier releases have left, and return the names of the volumes that are kept."""
-
-    async def _adapt(self, release: Release, objects: list[JSONObject]) -> None:  # noqa: B027 - it is optional
-        """Change the assembled objects, before the files of their containers are registered for copying back."""
-
-    async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
-        """Build and deploy the project, and return the new release.
-
-        Images of the previous release ``last``, if any, are reused, except for the source folders named in ``stale``.
-
-        Raises:
-            FailedStartError: the first start has failed in part or whole.
-            DevError: the build has failed, or the deployment, which was then rolled back.
-
-        """
-        project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
-        if self.target.is_local:
-            await share_client_volumes(self.client, project, self.target.namespace, self._approver)
-        if not last:
-            await self.salvaged.request_existing()
-            await self.salvaged.collect()
-        try:
-            with ending_with(self.options.alternative(project.contents)):
-                return await self._run(Release(project, {}, {}), last, stale)
-        finally:
-            await self.data.resume()
+        destination = f"{target.config.server} {target.namespace}"
+        self._approver = Approver(options.trust, options.directory, destination, target.layout.root, self.progress)
 
     async def prepare(self, source: Source) -> Artifact:
         """Build a source ahead of the next run."""
         return await self._builder.prepare(source)
-
-    async def clean_up(self, release: Release | None) -> list[str]:
-        """Delete the objects and images of releases before ``release``, or of all if it is None.
-
-        Return the names of the volumes that are kept. A release works without this, so then a failure is a warning.
-        """
-        try:
-            kept = await self._clean_up(release)
-            await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
-            await self.salvaged.collect()
-            if release and self.target.is_local:
-                labels = release.project.contents.compose.namespace_labels
-                await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
-        except (SextantError, OSError, TransportError) as error:
-            if release is None:
-                raise
-            self.progress(f"warning: what earlier versions left stays until the next deployment: {one_sentence(error)}")
-            return []
-        return kept
 
     def ignored_data(self, artifact: Artifact) -> Snapshot:
         """Return the files from containers that a source's build ignores, and that its next container gets anyway."""
@@ -186,25 +131,33 @@ class ProjectPipeline(abc.ABC):
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
         await self._require_demands(release.project)
         self._deployer.ownership.shared_claims = release.project.contents.compose.shared_claims
-        for warning in release.project.warnings:
-            if not last or warning not in last.project.warnings:
-                self.progress(f"warning: {warning}")
         for source in release.project.sources:
             Declarations(source.directory)  # a mistake shows now, and not when a container is about to end
-        self._warn_once(replaced_images(release.project))
-        for note in release.project.contents.compose.notes:
-            if not last or note not in last.project.contents.compose.notes:
-                self.progress(f"note: {note}")
+        self._tell_news(release.project, last.project if last else None)
         if not last or last.project.objects != release.project.objects:
-            secrets = self.target.layout.root, Path.home() / ".ssh"
-            compose, is_strict = release.project.contents.compose, self.options.trust.is_strict
-            translated = [obj for obj in release.project.objects if any(obj is own for own in compose.objects)]
-            restrict_workloads(translated)
-            await self._deployer.ownership.require(release.project.objects)
-            await self._review(for_review(compose, release.project.objects, secrets, is_strict=is_strict))
-            self._warn_once(await approve_workloads(self._approver, translated))
+            await self._require_approvals(release.project)
         if self.target.is_local:  # before the build, and again with what the images add
             await self._check_node(release, release.project.objects)
+
+    def _tell_news(self, project: Project, earlier: Project | None) -> None:
+        """Print the project's warnings and notes, except those that its ``earlier`` version had too."""
+        for warning in project.warnings:
+            if not earlier or warning not in earlier.warnings:
+                self.progress(f"warning: {warning}")
+        self._warn_once(replaced_images(project))
+        for note in project.contents.compose.notes:
+            if not earlier or note not in earlier.contents.compose.notes:
+                self.progress(f"note: {note}")
+
+    async def _require_approvals(self, project: Project) -> None:
+        """Restrict the Compose services' writable mounts, and raise unless the project may apply all its objects."""
+        compose = project.contents.compose
+        translated = [obj for obj in project.objects if any(obj is own for own in compose.objects)]
+        restrict_workloads(translated)
+        await self._deployer.ownership.require(project.objects)
+        secrets = self.target.layout.root, Path.home() / ".ssh"
+        await self._review(for_review(compose, project.objects, secrets, is_strict=self.options.trust.is_strict))
+        self._warn_once(await approve_workloads(self._approver, translated))
 
     async def _check_node(self, release: Release, objects: list[JSONObject]) -> list[str]:
         """Check the node's support. A project that separates no services runs without its policies."""
@@ -222,7 +175,8 @@ class ProjectPipeline(abc.ABC):
 
     async def _require_demands(self, project: Project) -> None:
         """Raise unless the services can get what the Compose file demands. Whether a port is free shows only later."""
-        compose, built = project.contents.compose, {source.directory for source in project.sources}
+        compose = project.contents.compose
+        built = {source.directory for source in project.sources}
         require_demands(compose, project.objects, is_local=self.target.is_local)
         builds = (build for build in project.contents.compose_builds if build.source.directory in built)
         refuse_unmet(one for build in builds for one in build.unmet)
@@ -242,47 +196,62 @@ class ProjectPipeline(abc.ABC):
         return await lowest_port(self.client, is_rootless=node.is_rootless)
 
     async def _review(self, objects: list[JSONObject]) -> None:
-        discovery, namespace = self._deployer.discovery, self.target.namespace
-        await self._approver.decide(await review(self.client, discovery, objects, self.options.name, namespace))
+        concerns = await review(
+            self.client, self._deployer.discovery, objects, self.options.name, self.target.namespace
+        )
+        await self._approver.decide(concerns)
 
-    async def _assemble(self, release: Release, ports: dict[str, int | None]) -> list[JSONObject]:
-        """Return the objects of a built release, with their images and their ports at localhost."""
-        if self.target.is_local:
-            compose = release.project.contents.compose
-            release.pulled_configs = await self._pulls.configs(compose.pulled_images, compose.unpullable_images)
-            self._warn_once(missing_image_hints(release, self.target))
+    async def _read_pulled_images(self, release: Release) -> None:
+        """Give the release the configs of the images that its Compose services pull."""
+        compose = release.project.contents.compose
+        release.pulled_configs = await self._pulls.configs(compose.pulled_images, compose.unpullable_images)
+        self._warn_once(missing_image_hints(release, self.target))
+
+    async def _assemble(
+        self, release: Release, ports: dict[str, int | None]
+    ) -> tuple[list[JSONObject], dict[str, JSONObject]]:
+        """Return the objects of a built release, and each source's first long-running workload."""
         objects, servers = assemble(release, ports, self.options, self.target)
         await self._deployer.ownership.require(objects)
         self._warn_once(release.warnings)
         self._warn_once(await asyncio.to_thread(_owner_warnings, objects))
         self._warn_once(release.notes, "note")
-        if self.target.is_local:
-            self._warn_once(await self._check_node(release, objects))
-            await self._close_to_other_projects(release, objects)
-            built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
-            await self._follow_claims(release, objects)
-            await self._pulls.prepare(objects, built)
-            await self._remove_containers(keeps_files=True)
-            owner = Owner(self.options.name, self.target.namespace)
-            await join_networks(self.client, owner, release.project.contents.compose.namespace_labels)
-            if low := low_port_services(objects):
-                ask_for_low_ports(low, await self._lowest_port())
-            await free_idle_ports(self.client, objects)
-            ownership = await read_ownership(self.client, self.target.layout)
-            services = (await self.client.list(SERVICES))["items"]
-            local_ports = LocalPorts(services, self.options.name, ownership=ownership, any_port=self.options.any_port)
-            release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
-            self._warn_once(local_ports.warnings)
-        await self._adapt(release, objects)
-        await self._deployer.ownership.require(objects)  # with those that were just added
+        return objects, servers
+
+    async def _fit_to_nodes(self, release: Release, objects: list[JSONObject]) -> None:
+        """Adapt the objects to the local cluster's nodes, and pull the images that need the user's logins."""
+        self._warn_once(await self._check_node(release, objects))
+        await self._close_to_other_projects(release, objects)
+        await self._follow_claims(release, objects)
+        built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
+        await self._pulls.prepare(objects, built)
+
+    async def _join_networks(self, release: Release) -> None:
+        owner = Owner(self.options.name, self.target.namespace)
+        await join_networks(self.client, owner, release.project.contents.compose.namespace_labels)
+
+    async def _publish_ports(self, release: Release, objects: list[JSONObject], servers: dict[str, JSONObject]) -> None:
+        """Choose the release's ports at localhost, and add their Services to ``objects``."""
+        if low := low_port_services(objects):
+            ask_for_low_ports(low, await self._lowest_port())
+        await free_idle_ports(self.client, objects)
+        ownership = await read_ownership(self.client, self.target.layout)
+        services = (await self.client.list(SERVICES))["items"]
+        local_ports = LocalPorts(services, self.options.name, ownership=ownership, any_port=self.options.any_port)
+        release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
+        self._warn_once(local_ports.warnings)
+
+    async def _request_written_files(self, release: Release, objects: list[JSONObject]) -> None:
+        """Ask the nodes to keep what the containers write into their copies of source folders."""
         if folders := self._copied_folders(release):
             await asyncio.to_thread(self.salvaged.request, objects, folders)
             if self.target.is_local and not self._is_salvaged:
                 keep_for_fetching(objects, folders)
-        return objects
 
     async def _follow_claims(self, release: Release, objects: list[JSONObject]) -> None:
-        compose, node = release.project.contents.compose, self.target.local_node
+        """Move each service whose volume is on another node to that node."""
+        compose = release.project.contents.compose
+        node = self.target.local_node
         if compose.objects and node and node.name:
             names = {obj["metadata"]["name"] for obj in objects if obj["kind"] == "PersistentVolumeClaim"}
             remote = await remote_claims(self.client, names, self.target.namespace, node.name)
@@ -294,6 +263,7 @@ class ProjectPipeline(abc.ABC):
         return {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}
 
     def _mark(self, release: Release, objects: list[JSONObject]) -> None:
+        """Label the objects as the project's, and confine its selectors to its own pods."""
         external = release.project.contents.compose.external_claims
         for obj in objects:
             if obj["kind"] == "PersistentVolumeClaim":
@@ -304,15 +274,17 @@ class ProjectPipeline(abc.ABC):
         workloads.confine_deployments(objects, release.project.manifest_names, self.options.name)
 
     async def _remove_containers(self, *, keeps_files: bool) -> None:
+        """Take the project over from ``compose``."""
         if self._hand_over and self.target.is_local:
             await self._hand_over(
                 self.target.layout, (self.options.name, self.target.namespace), keeps_files=keeps_files
             )
 
     def _warn_once(self, warnings: Iterable[str], kind: str = "warning") -> None:
-        for warning in (warning for warning in warnings if warning not in self._told):
-            self.progress(f"{kind}: {warning}")
-            self._told.add(warning)
+        for warning in warnings:
+            if warning not in self._told:
+                self.progress(f"{kind}: {warning}")
+                self._told.add(warning)
 
 
 def _network_policies(release: Release, objects: Iterable[JSONObject]) -> list[JSONObject]:

@@ -71,11 +71,19 @@ _SHELL_SYNTAX = re.compile(r"[;&|<>`]|^\w+=")
 _PYPI = "https://pypi.org/simple"
 
 
-class NeedsShellError(DevError):
+class NeedsDockerfileError(DevError):
+    """The project cannot be built on Sextant's own Python. ``cause`` is the text without the remedy."""
+
+    def __init__(self, cause: str, remedy: str = "add a Dockerfile") -> None:
+        super().__init__(f"{cause}: {remedy}")
+        self.cause = cause
+
+
+class NeedsShellError(NeedsDockerfileError):
     """The command of a Procfile is a shell's ``line``."""
 
     def __init__(self, directory: Path, line: str) -> None:
-        super().__init__(f"{directory}/Procfile needs a shell, and the image has none: add a Dockerfile")
+        super().__init__(f"{directory}/Procfile needs a shell, and the image has none")
         self.line = line
 
 
@@ -144,9 +152,9 @@ class PythonProject:
         except InvalidSpecifier as error:
             raise DevError(f"{self.directory}/pyproject.toml: requires-python: {error}") from error
         if not is_allowed:
-            raise DevError(
-                f"{self.directory} requires Python {wanted}, and without a Dockerfile it gets Sextant's own {own}: "
-                "add a Dockerfile, or install Sextant with a newer Python"
+            raise NeedsDockerfileError(
+                f"{self.directory} requires Python {wanted}, and without a Dockerfile it gets Sextant's own {own}",
+                "add a Dockerfile, or install Sextant with a newer Python",
             )
 
     def command(self) -> list[str]:
@@ -276,7 +284,7 @@ class PythonProject:
         if not requirements and "dependencies" in self._project.get("dynamic", ()) and not self._poetry:
             if not (files := lines_of(self._setuptools.get("dynamic", {}).get("dependencies", {}).get("file"))):
                 cause = "has dynamic dependencies, or a Pipfile with several indexes"
-                raise DevError(f"{self.directory} {cause}: add a Dockerfile or a requirements.txt")
+                raise NeedsDockerfileError(f"{self.directory} {cause}", "add a Dockerfile or a requirements.txt")
             requirements = [line for name in files for line in lines_of(self._settings(name))]
         if self._uv.get("sources") and not (self.directory / "uv.lock").exists():
             raise self._unsupported("pyproject.toml has [tool.uv.sources] but there is no uv.lock")
@@ -354,7 +362,7 @@ class PythonProject:
         return markers if isinstance(markers, str) else " or ".join(f"({marker})" for marker in markers)
 
     def _unsupported(self, what: str) -> DevError:
-        return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
+        return NeedsDockerfileError(f"{self.directory}: {what}, which pip cannot follow")
 
     def _text(self, name: str) -> str:
         """Return the text of a file that is only searched for hints."""

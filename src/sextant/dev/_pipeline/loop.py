@@ -17,7 +17,6 @@ from sextant._project.deploying.ports import Protocol
 from sextant._project.errors import DevError
 from sextant._project.manifests import workloads
 from sextant._project.manifests.rendering import input_files
-from sextant._project.pipeline.base import ProjectPipeline
 from sextant._project.sources.project import Source
 from sextant._project.sources.watching import Snapshot, changed_files, snapshot_of_files, take_snapshot
 from sextant._project.sync.planning import SyncPlan, is_compiled, outside_context, plan_files
@@ -25,6 +24,7 @@ from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
 from sextant.dev._pipeline.failures import FailedStartError
+from sextant.dev._pipeline.pipeline import Pipeline
 from sextant.dev.filesync._late_files import pass_on_late_files
 from sextant.dev.filesync.image_diff import plan_image_update
 from sextant.dev.filesync.own_writes import OwnWrites
@@ -54,7 +54,7 @@ _DATA_SECONDS = 5.0
 _FORESEEN = (SextantError, OSError, TransportError)
 
 
-def announce(pipeline: ProjectPipeline, release: Release, output: Callable[[str], None]) -> None:
+def announce(pipeline: Pipeline, release: Release, output: Callable[[str], None]) -> None:
     """Print the project's URLs. The main one is the last line of the output."""
     announced = set()
     for endpoint in release.endpoints:
@@ -127,7 +127,7 @@ class WatchLoop:
     Failures are reported and do not end the loop.
     """
 
-    def __init__(self, pipeline: ProjectPipeline, output: Callable[[str], None]) -> None:
+    def __init__(self, pipeline: Pipeline, output: Callable[[str], None]) -> None:
         self._pipeline, self._output = pipeline, output
         self._clock, self._progress = pipeline.client.clock, pipeline.progress
         self._boundary = pipeline.options.boundary

@@ -11,13 +11,14 @@ from pathlib import Path
 from sextant._diagnosis.sockets import Sockets, application_sockets
 from sextant._project.builds.instrumenting import Instrumenter
 from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, reread_local_files, unused_options
+from sextant._project.builds.release import Release, read_project, reread_local_files, unused_options
 from sextant._project.copy_back.left_files import file_nodes
 from sextant._project.copy_back.writers import Writer
 from sextant._project.deploying.applying import Applied, is_pruned, revision_of
 from sextant._project.deploying.charts.generated import GeneratedValues
 from sextant._project.deploying.charts.hooks import Hooks
 from sextant._project.deploying.listening import with_upstream
+from sextant._project.deploying.networks import leave_other_networks
 from sextant._project.deploying.ports import (
     Endpoint,
     Protocol,
@@ -28,11 +29,11 @@ from sextant._project.deploying.removal import HOLDS_DATA, Reason
 from sextant._project.deploying.rollout import Rollout
 from sextant._project.deploying.target import Target
 from sextant._project.deploying.upstreams import explain_missing_upstream
-from sextant._project.errors import Cause, DevError
+from sextant._project.errors import Cause, DevError, ending_with
 from sextant._project.manifests import workloads
 from sextant._project.manifests.ordering import StartQueue
 from sextant._project.pipeline.base import HandOver, ProjectPipeline
-from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external
+from sextant._project.pipeline.external_claims import anonymous_in_use, possibly_external, share_client_volumes
 from sextant._project.pipeline.localhost import may_listen_on_loopback
 from sextant._project.records import Record, delete_record, read_record, write_record
 from sextant._project.sources.project import BuildKind
@@ -51,8 +52,10 @@ from sextant.dev._pipeline.failures import diagnosis_lines, explain_failed_start
 from sextant.dev._pipeline.health_checks import wait_for_health
 from sextant.dev.debugging.session import DebugSession
 from sextant.dev.filesync._late_files import pass_on_late_files
+from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
+from sextant.wire.http.messages import TransportError
 
 _POLL_SECONDS = 0.1
 _PORT_DISCOVERY_SECONDS = 10.0
@@ -118,9 +121,46 @@ class Pipeline(ProjectPipeline):
         self._instrumenter = Instrumenter(target, client, cache, is_enabled=options.may_instrument)
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
 
-    async def _adapt(self, release: Release, objects: list[JSONObject]) -> None:
-        if self._debugging:
-            await self._debugging.instrument(release, objects)
+    async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
+        """Build and deploy the project, and return the new release.
+
+        Images of the previous release ``last``, if any, are reused, except for the source folders named in ``stale``.
+
+        Raises:
+            FailedStartError: the first start has failed in part or whole.
+            DevError: the build has failed, or the deployment, which was then rolled back.
+
+        """
+        project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
+        if self.target.is_local:
+            await share_client_volumes(self.client, project, self.target.namespace, self._approver)
+        if not last:
+            await self.salvaged.request_existing()
+            await self.salvaged.collect()
+        try:
+            with ending_with(self.options.alternative(project.contents)):
+                return await self._run(Release(project, {}, {}), last, stale)
+        finally:
+            await self.data.resume()
+
+    async def clean_up(self, release: Release | None) -> list[str]:
+        """Delete the objects and images of releases before ``release``, or of all if it is None.
+
+        Return the names of the volumes that are kept. A release works without this, so then a failure is a warning.
+        """
+        try:
+            kept = await self._prune(release)
+            await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
+            await self.salvaged.collect()
+            if release and self.target.is_local:
+                labels = release.project.contents.compose.namespace_labels
+                await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
+        except (SextantError, OSError, TransportError) as error:
+            if release is None:
+                raise
+            self.progress(f"warning: what earlier versions left stays until the next deployment: {one_sentence(error)}")
+            return []
+        return kept
 
     async def _build_with_data(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
         """Build the images, with all that the containers which they may replace have written into their sources."""
@@ -175,6 +215,7 @@ class Pipeline(ProjectPipeline):
             release.project = await asyncio.to_thread(reread_local_files, release.project, self.options.boundary)
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
+        """Check, build and deploy a release that has just been read."""
         await self._check(release, last)
         await self._build_with_data(release, last, stale)
         await self._instrumenter.prepare(release)
@@ -204,11 +245,13 @@ class Pipeline(ProjectPipeline):
         if self.target.is_local and not last:
             self._warn_once(uncopied_sources(release, is_salvaged=self._is_salvaged), "note")
             self._warn_once(migration_commands(release.project, self.target.namespace), "note")
-        for warning in () if last else unused_options(self.options, release):
-            self.progress(f"warning: {warning}")
+        if not last:
+            for warning in unused_options(self.options, release):
+                self.progress(f"warning: {warning}")
         return release
 
-    async def _clean_up(self, release: Release | None) -> list[str]:
+    async def _prune(self, release: Release | None) -> list[str]:
+        """Delete the objects and images that ``release`` no longer has. Return the names of those that are kept."""
         _, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
         claims = [name for name in kept if name.startswith("persistentvolumeclaim/")]
         if release and release.project.contents.compose_file:  # a changed name would else look like lost data
@@ -411,7 +454,9 @@ class Pipeline(ProjectPipeline):
             and change.before
             and revision_of(change.before) == revision_of(change.obj)
         }
-        for service in await list_services(self.client, self.options.name, self.target.namespace) if unchanged else ():
+        if not unchanged:
+            return
+        for service in await list_services(self.client, self.options.name, self.target.namespace):
             has_ended = any(replica.state is State.EXITED for replica in service.current_replicas)
             if (
                 has_ended
@@ -420,10 +465,26 @@ class Pipeline(ProjectPipeline):
             ):
                 await start_service(self.client, service)
 
+    async def _prepare_objects(self, release: Release, ports: dict[str, int | None]) -> list[JSONObject]:
+        """Make the cluster ready for a built release, and return the objects to apply."""
+        if self.target.is_local:
+            await self._read_pulled_images(release)
+        objects, servers = await self._assemble(release, ports)
+        if self.target.is_local:
+            await self._fit_to_nodes(release, objects)
+            await self._remove_containers(keeps_files=True)  # after all that may fail, and before it needs their ports
+            await self._join_networks(release)
+            await self._publish_ports(release, objects, servers)
+        if self._debugging:
+            await self._debugging.instrument(release, objects)
+        await self._deployer.ownership.require(objects)  # with those that were just added
+        await self._request_written_files(release, objects)
+        self._mark(release, objects)
+        return objects
+
     async def _roll_out(self, attempt: _Attempt, ports: dict[str, int | None]) -> Rollout:
         release = attempt.release
-        objects = await self._assemble(release, ports)
-        self._mark(release, objects)
+        objects = await self._prepare_objects(release, ports)
         others, charts = attempt.hooks.arrange(objects)
         arranged = {workloads.describe(obj) for sequence in (others, *charts) for obj in sequence}
         names = [name for obj in objects if pod_template(obj) and (name := workloads.describe(obj)) in arranged]

@@ -12,7 +12,7 @@ from sextant._project.errors import DevError
 from sextant._project.sources.boundary import UNBOUNDED, OutsideProjectError
 from sextant._project.sources.languages.ports import LOOPBACK, listening_addresses
 from sextant._project.sources.python_metadata import text_to_search
-from sextant._project.sources.python_project import NO_COMMAND, PORT, PythonProject
+from sextant._project.sources.python_project import NO_COMMAND, PORT, NeedsDockerfileError, PythonProject
 from sextant.addons.pipelines.model.variables import Value
 from sextant.dev.delivery.dependencies import install_dependencies
 from sextant.dev.delivery.listening import expect_port
@@ -60,6 +60,15 @@ class _Tools:
         return f"{name}=={found[0].decode()}" if found else name
 
 
+@dataclass(frozen=True, slots=True)
+class _Linter:
+    """The task ``name``, which runs a ``command`` on the sources. ``is_adopted`` if the project must pass it."""
+
+    name: str
+    command: list[str]
+    is_adopted: bool
+
+
 def sources(repository: Repository) -> dict[str, str]:
     """Return the texts of the application's modules by their names: gunicorn's settings, then from the top down."""
     names = (name for name in _modules(repository) if not _TEST_FILE.fullmatch(name))
@@ -72,39 +81,70 @@ def _modules(repository: Repository) -> list[str]:
 
 
 async def checks(repository: Repository, choices: Choices, *, has_own_build: bool) -> Stages:
-    stages, directory, place = Stages.begin(choices, PORT), repository.checkout.resolve(), repository.directory
-    settings = read_toml(directory / "pyproject.toml").get("tool", {})
-    has_ruff = "ruff" in settings or any((directory / name).exists() for name in ("ruff.toml", ".ruff.toml"))
-    formatter = ["black", "--check", "--diff"] if "black" in settings else ["ruff", "format", "--no-cache", "--diff"]
-    vet = ["ruff", "check", "--no-cache", *([] if has_ruff else [_FATAL_RULES])]
-    linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository)
+    """Return the tasks that install the dependencies, check the format, lint and test."""
+    stages = Stages.begin(choices, PORT)
+    directory = repository.checkout.resolve()
+    linters = _linters(directory)
+    programs = list(dict.fromkeys(linter.command[0] for linter in linters))
+    testing, test_tools = _tests(repository)
     start = [] if has_own_build else _command(directory, choices)
     with work_directory(prefix="sextant-pipeline-") as site:
         tools = _Tools(Path(site), choices.sandbox or UNCONFINED)
         obstacle = await _run_preflight(
-            directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build
+            directory, choices, tools.site, [*programs, *test_tools], has_own_build=has_own_build
         )
         if start and choices.report_preflight:
             _require_program(start, tools.site, directory)
-        wanted = [await tools.pinned(name) for name in linters] + ([] if obstacle else for_tests)
-        installed = posixpath.join(place, ".tekton/app") if obstacle else place  # no project: only the tools
-        stages.add(
-            "dependencies", "python-dependencies", _WORKSPACES, directory=installed, index=choices.proxy, tools=wanted
-        )
-        for name, command, is_adopted in (("format", formatter, has_ruff or "black" in settings), ("vet", vet, True)):
-            stages.add(name, "python-run", _WORKSPACES, directory=place, command=["python", "-m", *command, "."])
-            if (done := await tools.run(*command, str(directory))) and done.code:
-                stages.tolerate(f"'{' '.join(command[:2])}' fails on the sources today")
-            elif not done and not is_adopted:
-                stages.tolerate("the project configures no formatter")
+        pinned = [await tools.pinned(name) for name in programs]
+        if obstacle:  # an empty folder, so that only the tools are installed
+            _add_dependencies(stages, posixpath.join(repository.directory, ".tekton/app"), choices, pinned)
+        else:
+            _add_dependencies(stages, repository.directory, choices, [*pinned, *test_tools])
+        for linter in linters:
+            await _add_linter(stages, repository, linter, tools)
+    _add_tests(stages, repository, testing, obstacle)
+    return stages
+
+
+def _linters(directory: Path) -> list[_Linter]:
+    """Return the formatter and the linter that the project configures, or else ruff with its fatal rules."""
+    settings = read_toml(directory / "pyproject.toml").get("tool", {})
+    has_ruff = "ruff" in settings or any((directory / name).exists() for name in ("ruff.toml", ".ruff.toml"))
+    if "black" in settings:
+        formatter = _Linter("format", ["black", "--check", "--diff"], is_adopted=True)
+    else:
+        formatter = _Linter("format", ["ruff", "format", "--no-cache", "--diff"], is_adopted=has_ruff)
+    rules = [] if has_ruff else [_FATAL_RULES]
+    return [formatter, _Linter("vet", ["ruff", "check", "--no-cache", *rules], is_adopted=True)]
+
+
+def _add_dependencies(stages: Stages, directory: str, choices: Choices, tools: list[str]) -> None:
+    stages.add(
+        "dependencies", "python-dependencies", _WORKSPACES, directory=directory, index=choices.proxy, tools=tools
+    )
+
+
+async def _add_linter(stages: Stages, repository: Repository, linter: _Linter, tools: _Tools) -> None:
+    """Add a linter's task. It may fail if it does so today, or if it cannot be tried and the project lacks it."""
+    command = ["python", "-m", *linter.command, "."]
+    stages.add(linter.name, "python-run", _WORKSPACES, directory=repository.directory, command=command)
+    done = await tools.run(*linter.command, str(repository.checkout.resolve()))
+    if done and done.code:
+        stages.tolerate(f"'{' '.join(linter.command[:2])}' fails on the sources today")
+    elif not done and not linter.is_adopted:
+        stages.tolerate("the project configures no formatter")
+
+
+def _add_tests(stages: Stages, repository: Repository, parameters: dict[str, Value], obstacle: str) -> None:
+    """Add the task that runs the tests or, if there is an ``obstacle``, a note."""
+    has_tests = "exitCodes" not in parameters
     if obstacle:
         stages.notes.append(f"the pipeline runs no tests, as its steps have only Sextant's own Python: {obstacle}")
-        stages.untested_because = "" if "exitCodes" in testing else obstacle
-    else:
-        stages.add("test", "python-run", _WORKSPACES, directory=place, **testing)
-        if "exitCodes" in testing:
-            stages.notes.append("no tests were found, so the task test passes until there are some")
-    return stages
+        stages.untested_because = obstacle if has_tests else ""
+        return
+    stages.add("test", "python-run", _WORKSPACES, directory=repository.directory, **parameters)
+    if not has_tests:
+        stages.notes.append("no tests were found, so the task test passes until there are some")
 
 
 async def _run_preflight(
@@ -129,7 +169,7 @@ async def _run_preflight(
     except DevError as problem:
         if not has_own_build:
             raise
-        obstacle = str(problem).partition(": add a Dockerfile")[0]
+        obstacle = problem.cause if isinstance(problem, NeedsDockerfileError) else str(problem)
     else:
         try:
             await install(directory)
@@ -146,7 +186,8 @@ async def _run_preflight(
 
 def _tests(repository: Repository) -> tuple[dict[str, Value], list[str]]:
     """Return the parameters of the task that runs the tests, and the tools that it needs."""
-    directory, pytest = repository.checkout, ["python", "-m", "pytest", "-q"]
+    directory = repository.checkout
+    pytest = ["python", "-m", "pytest", "-q"]
     texts = {name: text_to_search(directory / name) for name in _modules(repository) if _TEST_FILE.fullmatch(name)}
     files = [name for name, text in texts.items() if _HAS_TESTS.search(text)]
     evidence = "\n".join([*texts.values(), *(text_to_search(directory / name) for name in _PYTEST_SETTINGS)])
@@ -183,7 +224,9 @@ def _require_program(command: list[str], site: Path, directory: Path) -> None:
 
 
 def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
-    command, given = _command(repository.checkout, choices), {"command": choices.command} if choices.command else {}
+    """Add the task that builds the image, and note the port at which the application will listen."""
+    command = _command(repository.checkout, choices)
+    given = {"command": choices.command} if choices.command else {}
     place = repository.directory
     stages.add("image", "python-build", "source", image=choices.image, directory=place, index=choices.proxy, **given)
     if not _serves_default_port(command):
