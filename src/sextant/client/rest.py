@@ -15,7 +15,6 @@ import orjson
 
 from sextant.client import _resending
 from sextant.client._generics import (
-    Exactly,
     InputT_contra,
     ObjectList,
     ObjectT,
@@ -163,10 +162,6 @@ class RestClient:
     namespace: str = field(default="default", kw_only=True)
     """The namespace of the kubeconfig's context or of the pod. A call uses it only if it is passed."""
 
-    if TYPE_CHECKING:
-
-        def _same_class(self, other: Self, /) -> None: ...
-
     async def __aenter__(self) -> Self:
         return self
 
@@ -175,7 +170,7 @@ class RestClient:
 
     @overload
     async def get(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[ObjectT, Any],
         name: str,
         namespace: str = "",
@@ -185,7 +180,7 @@ class RestClient:
 
     @overload
     async def get(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[Any, Any],
         name: str,
         namespace: str = "",
@@ -230,7 +225,7 @@ class RestClient:
 
     @overload
     async def list(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[ObjectT, Any],
         namespace: str = "",
         *,
@@ -260,7 +255,7 @@ class RestClient:
 
     @overload
     def list_pages(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[ObjectT, Any],
         namespace: str = "",
         *,
@@ -289,7 +284,7 @@ class RestClient:
 
     @overload
     async def create(  # type: ignore[overload-overlap]
-        self: Exactly[RestClient],
+        self,
         resource: Writable[ObjectT_co, InputT_contra, SameInputT_contra],
         obj: InputT_contra | SameInputT_contra,
         namespace: str = "",
@@ -308,7 +303,7 @@ class RestClient:
 
     @overload
     async def update(  # type: ignore[overload-overlap]
-        self: Exactly[RestClient],
+        self,
         resource: Writable[ObjectT_co, InputT_contra, SameInputT_contra],
         obj: InputT_contra | SameInputT_contra,
         *,
@@ -317,7 +312,7 @@ class RestClient:
 
     @overload
     async def update(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[Any, Any],
         obj: JSONMapping,
         *,
@@ -337,7 +332,7 @@ class RestClient:
 
     @overload
     async def update_status(  # type: ignore[overload-overlap]
-        self: Exactly[RestClient],
+        self,
         resource: Writable[ObjectT_co, InputT_contra, SameInputT_contra],
         obj: InputT_contra | SameInputT_contra,
     ) -> ObjectT_co: ...
@@ -350,7 +345,7 @@ class RestClient:
 
     @overload
     async def patch(  # type: ignore[overload-overlap]
-        self: Exactly[RestClient],
+        self,
         resource: Writable[ObjectT_co, InputT_contra, SameInputT_contra],
         name: str,
         patch: InputT_contra | SameInputT_contra,
@@ -361,7 +356,7 @@ class RestClient:
 
     @overload
     async def patch(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[ObjectT, Any],
         name: str,
         patch: JSONMapping | Documents,
@@ -373,7 +368,7 @@ class RestClient:
 
     @overload
     async def patch(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[Any, Any],
         name: str,
         patch: JSONMapping | Documents,
@@ -413,7 +408,7 @@ class RestClient:
 
     @overload
     async def apply(  # type: ignore[overload-overlap]
-        self: Exactly[RestClient],
+        self,
         resource: Writable[ObjectT_co, InputT_contra, SameInputT_contra],
         obj: InputT_contra | SameInputT_contra,
         *,
@@ -424,7 +419,7 @@ class RestClient:
 
     @overload
     async def apply(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[Any, Any],
         obj: JSONMapping,
         *,
@@ -508,7 +503,7 @@ class RestClient:
 
     @overload
     async def watch(
-        self: Exactly[RestClient],
+        self,
         resource: ResourceType[ObjectT, Any],
         namespace: str = "",
         *,
@@ -538,23 +533,8 @@ class RestClient:
         accept = _WATCH_METADATA if selection.metadata_only else JSON
         return Watch(await self.stream("GET", resource.path(namespace), query, accept=accept), real_time(self.clock))
 
-    @overload
     async def post_subresource(
-        self, resource: ResourceType, name: str, subresource: str, body: JSONObject, namespace: str = ""
-    ) -> JSONObject: ...
-
-    @overload
-    async def post_subresource(
-        self: Exactly[RestClient],
-        resource: ResourceType[Any, Any],
-        name: str,
-        subresource: str,
-        body: JSONMapping,
-        namespace: str = "",
-    ) -> JSONObject: ...
-
-    async def post_subresource(
-        self, resource: ResourceType[Any, Any], name: str, subresource: str, body: Any, namespace: str = ""
+        self, resource: ResourceType[Any, Any], name: str, subresource: str, body: JSONMapping, namespace: str = ""
     ) -> JSONObject:
         """POST ``body`` to a subresource such as ``binding``, ``eviction`` or ``token``; return the response."""
         return await self.call("POST", resource.path(namespace, name, subresource), (), body)

@@ -2,11 +2,11 @@
 
 from collections import deque
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any, NamedTuple, Self, overload
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Self, overload
 
 import orjson
 
-from sextant.client._generics import Generic, ObjectT_co
+from sextant.client._generics import ObjectT_co
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lines import LineSplitter

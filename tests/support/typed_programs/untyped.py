@@ -1,4 +1,4 @@
-"""A program without typed resources, which both checkers accept against 0.4.0."""
+"""A program without typed resources."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict, assert_type
@@ -10,13 +10,12 @@ from sextant.client import (
     InformerFactory,
     Lister,
     RestClient,
-    Selection,
     SharedInformer,
     Watch,
     WatchEvent,
     last_state,
 )
-from sextant.client.controller import Context, CustomResource, Operator
+from sextant.client.controller import Context, Operator
 from sextant.client.resources import NODES, PODS, ResourceType
 from sextant.client.rest import PLAIN, WriteOptions
 
@@ -27,47 +26,12 @@ app = Operator("untyped")
 
 class Recording(RestClient):
     async def get(
-        self,
-        resource: ResourceType,
-        name: str,
-        namespace: str = "",
-        *,
-        subresource: str = "",
-        resource_version: str = "",
-    ) -> Object:
+        self, resource: Any, name: str, namespace: str = "", *, subresource: str = "", resource_version: str = ""
+    ) -> Any:
         return await super().get(resource, name, namespace, subresource=subresource)
 
-    async def create(
-        self, resource: ResourceType, obj: Object, namespace: str = "", *, options: WriteOptions = PLAIN
-    ) -> Object:
+    async def create(self, resource: Any, obj: Any, namespace: str = "", *, options: WriteOptions = PLAIN) -> Any:
         return obj
-
-
-class OwnFactory(InformerFactory):
-    def informer(
-        self,
-        resource: ResourceType,
-        namespace: str = "",
-        selection: Selection | None = None,
-        *,
-        transform: Callable[[Object], Object] = dict,
-    ) -> SharedInformer:
-        return super().informer(resource, namespace, selection, transform=transform)
-
-
-class OwnOperator(Operator):
-    def cached(self, kind: type[CustomResource[Any, Any]] | ResourceType, namespace: str = "") -> list[Object]:
-        return super().cached(kind, namespace)
-
-
-class OwnContext(Context[Any]):
-    async def apply(self, *objects: Object | CustomResource[Any, Any], adopt: bool = False) -> list[Object]:
-        return await super().apply(*objects, adopt=adopt)
-
-    async def get(
-        self, resource: type[CustomResource[Any, Any]] | ResourceType, name: str, namespace: str | None = None
-    ) -> Object | None:
-        return await super().get(resource, name, namespace)
 
 
 async def calls(client: RestClient, resource: ResourceType, labels: dict[str, str]) -> Mapping[str, object]:

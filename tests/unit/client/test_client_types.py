@@ -5,7 +5,7 @@ import importlib
 import re
 import subprocess
 import sys
-from typing import Any, Generic, TypedDict, TypeVar, cast, get_args, get_type_hints
+from typing import Any, TypedDict, cast, get_args, get_type_hints
 
 import pytest
 
@@ -61,7 +61,7 @@ def test_the_types_make_plain_dicts_and_resolve_in_annotations():
     pod = cast("Pod", PodInput(metadata={"name": "web"}))
     assert (type(pod), pod) == (dict, {"metadata": {"name": "web"}})
     assert get_type_hints(handler) == {
-        "pod": dict | DeletedFinalStateUnknown,
+        "pod": dict | DeletedFinalStateUnknown[dict],
         "ctx": Context[dict],
         "return": dict[dict],
     }
@@ -78,14 +78,8 @@ def test_a_class_with_type_arguments_makes_ordinary_instances():
 
 
 @pytest.mark.parametrize("base", [DeletedFinalStateUnknown, EventHandler, Lister, ResourceType, SharedInformer, Watch])
-def test_a_subclass_keeps_its_own_type_parameters(base):
-    T = TypeVar("T")
-
-    class GenericLast(base, Generic[T]): ...
-
-    class GenericFirst(Generic[T], base): ...  # noqa: PYI059 - programs have either order
-
-    assert get_args(GenericLast[int]) == get_args(GenericFirst[int]) == (int,)
+def test_a_class_keeps_its_type_argument(base):
+    assert get_args(base[Pod])[0] is Pod
 
 
 def test_a_watch_event_is_a_plain_named_tuple():

@@ -3,9 +3,9 @@
 import asyncio
 import logging
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, Self, overload
+from typing import Any, Self, overload
 
-from sextant.client._generics import Exactly, ObjectT
+from sextant.client._generics import ObjectT
 from sextant.client.cache.informer import SharedInformer, Transform, check_resync_period, drop_managed_fields
 from sextant.client.cache.reflector import ReflectorSettings
 from sextant.client.resources import ResourceType
@@ -49,10 +49,6 @@ class InformerFactory:
         self._tasks: TaskSet | None = None
         self._logger = logging.getLogger("sextant.client.informer")
 
-    if TYPE_CHECKING:
-
-        def _same_class(self, other: Self, /) -> None: ...
-
     async def __aenter__(self) -> Self:
         if self._tasks is not None:
             raise RuntimeError("the informer factory is running already")
@@ -74,7 +70,7 @@ class InformerFactory:
 
     @overload
     def informer(
-        self: "Exactly[InformerFactory]",
+        self,
         resource: ResourceType[ObjectT, Any],
         namespace: str = "",
         selection: Selection | None = None,
@@ -117,9 +113,7 @@ class InformerFactory:
     def find(self, resource: ResourceType) -> SharedInformer | None: ...
 
     @overload
-    def find(
-        self: "Exactly[InformerFactory]", resource: ResourceType[ObjectT, Any]
-    ) -> SharedInformer[ObjectT] | None: ...
+    def find(self, resource: ResourceType[ObjectT, Any]) -> SharedInformer[ObjectT] | None: ...
 
     def find(self, resource: ResourceType[Any, Any]) -> SharedInformer[Any] | None:
         """Return the existing informer for all objects of a resource in the factory's scope, or None."""

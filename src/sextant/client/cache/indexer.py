@@ -1,10 +1,10 @@
 """The store behind an informer: objects by key, with secondary indexes."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from typing import Any, Generic
 
 from sextant.apimachinery.meta import key_of
-from sextant.client._generics import Generic, ObjectT
+from sextant.client._generics import ObjectT
 from sextant.foundation.jsonio import JSONObject
 
 Objects = list[ObjectT]

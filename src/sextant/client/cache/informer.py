@@ -10,10 +10,10 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias, cast, overload
 
 from sextant.apimachinery.meta import key_of
-from sextant.client._generics import Generic, ObjectT, ObjectT_co, ObjectT_contra
+from sextant.client._generics import ObjectT, ObjectT_co, ObjectT_contra
 from sextant.client.cache.indexer import Indexer, IndexFunction
 from sextant.client.cache.lister import Lister
 from sextant.client.cache.real_fifo import Delta, DeltaType, RealFIFO

@@ -1,9 +1,10 @@
 """Listers: read an informer's cache by name, namespace or label selector."""
 
 from collections.abc import Iterable
+from typing import Generic
 
 from sextant.apimachinery.labels import Selector
-from sextant.client._generics import Generic, ObjectT
+from sextant.client._generics import ObjectT
 from sextant.client.cache.indexer import NAMESPACE_INDEX, Indexer
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import inspect
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -49,10 +49,6 @@ class DaemonContext(Context[C]):
         self._callback, self._kind, self._delays = callback, kind, delays
         self._wake = asyncio.Event()
         self._status_before = self._wanted_status()
-
-    if TYPE_CHECKING:  # it takes typed resources as a Context does: see Exactly
-
-        def _same_class(self, other: Context[Any], /) -> None: ...
 
     @property
     def latest(self) -> Any:

@@ -27,11 +27,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar, overload
+from typing import Any, Protocol, TypeVar, overload
 from urllib.parse import urlsplit
 
 from sextant.apimachinery.validation import dns1123_subdomain, qualified_name
-from sextant.client._generics import Exactly, ObjectT
+from sextant.client._generics import ObjectT
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import EventHandler
 from sextant.client.controller import blocking, command_line
@@ -141,10 +141,6 @@ class Operator:
         self.runners: dict[str, Runner] = {}
         self.daemons: list[Daemons] = []
 
-    if TYPE_CHECKING:
-
-        def _same_class(self, other: Self, /) -> None: ...
-
     @overload
     def reconciler(
         self,
@@ -165,7 +161,7 @@ class Operator:
 
     @overload
     def reconciler(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         owns: Sequence[ResourceType[Any, Any]] = (),
@@ -241,7 +237,7 @@ class Operator:
 
     @overload
     def timer(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         every: float,
@@ -276,7 +272,7 @@ class Operator:
 
     @overload
     def daemon(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         labels: Criteria = "",
@@ -305,7 +301,7 @@ class Operator:
 
     @overload
     def on_delete(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         labels: Criteria = "",
@@ -359,7 +355,7 @@ class Operator:
 
     @overload
     def validator(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         operations: Sequence[str] = ("CREATE", "UPDATE"),
@@ -397,7 +393,7 @@ class Operator:
 
     @overload
     def mutator(
-        self: Exactly[Operator],
+        self,
         kind: ResourceType[ObjectT, Any],
         *,
         operations: Sequence[str] = ("CREATE", "UPDATE"),
@@ -470,7 +466,7 @@ class Operator:
     def cached(self, kind: Kind, namespace: str = "") -> list[JSONObject]: ...
 
     @overload
-    def cached(self: Exactly[Operator], kind: ResourceType[ObjectT, Any], namespace: str = "") -> list[ObjectT]: ...
+    def cached(self, kind: ResourceType[ObjectT, Any], namespace: str = "") -> list[ObjectT]: ...
 
     def cached(self, kind: AnyKind, namespace: str = "") -> list[Any]:
         """Return the cached objects of a reconciled, owned or watched kind. They must not be modified.

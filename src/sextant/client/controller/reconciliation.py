@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
+from typing import Any, Generic, TypeVar, overload
 
 import msgspec
 import orjson
@@ -14,7 +14,7 @@ import orjson
 from sextant.apimachinery.meta import annotations, controller_of, deletion_timestamp, key_of, uid
 from sextant.apimachinery.patch import merge
 from sextant.apimachinery.status import suppress_status
-from sextant.client._generics import Exactly, ObjectT
+from sextant.client._generics import ObjectT
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import Deleted, SharedInformer, last_state
 from sextant.client.controller._conditions import Conditions
@@ -100,10 +100,6 @@ class Context(Generic[C]):
         """Whether the function prunes. What other functions apply is marked, so that pruning spares it."""
         self._load(raw)
 
-    if TYPE_CHECKING:
-
-        def _same_class(self, other: Self, /) -> None: ...
-
     def _load(self, raw: JSONObject) -> None:
         definition = self._definition
         self._raw = raw
@@ -135,14 +131,6 @@ class Context(Generic[C]):
         """Return the current time in UTC. In a test, it includes the virtual time that has passed."""
         return datetime.fromtimestamp(self._in.now(), UTC)
 
-    @overload
-    async def apply(
-        self: "Exactly[Context[Any]]", *objects: JSONMapping | CustomResource[Any, Any], adopt: bool = False
-    ) -> list[JSONObject]: ...
-
-    @overload
-    async def apply(self, *objects: JSONObject | CustomResource[Any, Any], adopt: bool = False) -> list[JSONObject]: ...
-
     async def apply(self, *objects: JSONMapping | CustomResource[Any, Any], adopt: bool = False) -> list[JSONObject]:
         """Server-side apply objects. By default they are owned by the reconciled object and in its namespace.
 
@@ -164,7 +152,7 @@ class Context(Generic[C]):
 
     @overload
     async def get(
-        self: "Exactly[Context[Any]]", resource: ResourceType[ObjectT, Any], name: str, namespace: str | None = None
+        self, resource: ResourceType[ObjectT, Any], name: str, namespace: str | None = None
     ) -> ObjectT | None: ...
 
     async def get(self, resource: AnyKind, name: str, namespace: str | None = None) -> Any:
@@ -182,12 +170,6 @@ class Context(Generic[C]):
                 await informer.wait_for(known[1])
             return deepcopy(informer.store.get(key))
         return await find(self._in.client, resource, name, space)
-
-    @overload
-    async def patch(self: "Exactly[Context[Any]]", changes: JSONMapping) -> None: ...
-
-    @overload
-    async def patch(self, changes: JSONObject) -> None: ...
 
     async def patch(self, changes: JSONMapping) -> None:
         """Change the reconciled object now, with a JSON merge patch. The operator needs the ``patch`` verb for it."""

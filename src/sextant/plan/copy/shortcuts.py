@@ -55,25 +55,23 @@ class DirectClient(RestClient):
         super().__init__(client.transport, client.user_agent, clock=client.clock, initial_list=client.initial_list)
         self._registry, self._mirror = registry, mirror
 
-    async def get(self, resource: ResourceType, name: str, namespace: str = "", **options: str) -> JSONObject:
+    async def get(self, resource: Any, name: str, namespace: str = "", **options: str) -> Any:
         if options or resource not in _OFTEN_READ:
             return await super().get(resource, name, namespace, **options)
         await self.clock.sleep(0)
         return await self._registered(resource).store.get(namespace, name)
 
-    async def create(self, resource: ResourceType, obj: JSONObject, *arguments: Any, **options: Any) -> JSONObject:
+    async def create(self, resource: Any, obj: Any, *arguments: Any, **options: Any) -> Any:
         if resource == resources.CORE_EVENTS and obj["reason"] in _ROUTINE_REASONS:
             return obj  # the scheduler makes its own recorders
         return await super().create(resource, obj, *arguments, **options)
 
-    async def update_status(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
+    async def update_status(self, resource: Any, obj: Any) -> Any:
         old = self._current(resource, meta.namespace(obj), meta.name(obj), obj["metadata"])
         written = old and await self._write_status(resource, old, obj["status"])
         return written or await super().update_status(resource, obj)
 
-    async def patch(
-        self, resource: ResourceType, name: str, patch: Any, namespace: str = "", **options: Any
-    ) -> JSONObject:
+    async def patch(self, resource: Any, name: str, patch: Any, namespace: str = "", **options: Any) -> Any:
         is_status = resource == PODS and options == {"subresource": "status", "content_type": STRATEGIC_PATCH}
         if is_status and (old := self._current(PODS, namespace, name, patch.get("metadata", {}))):
             merged = strategic_merge.apply({"status": old.get("status", {})}, patch, self._registered(PODS).schema())
