@@ -66,6 +66,7 @@ async def test_options_of_the_query(api):
     assert (await api.delete(f"{CONFIG_MAPS}/a?propagationPolicy=Maybe")).status == 422
     assert (await api.delete(f"{CONFIG_MAPS}/a", {"kind": "Pod"})).status == 400
     assert (await api.delete(f"{CONFIG_MAPS}/a", {"gracePeriodSeconds": "x"})).status == 400
+    assert (await api.delete(f"{CONFIG_MAPS}/a", {"gracePeriodSeconds": True})).status == 400
 
 
 async def test_preconditions(api):

@@ -118,6 +118,9 @@ async def test_a_gate_can_be_turned_off_in_the_newest_version(tmp_path):
         ("--feature-gates=StrictIPCIDRValidation=false", "only in part"),
         ("--feature-gates=WatchList", "want NAME=true"),
         ("--runtime-config=batch/v1=flase", "want NAME=true"),
+        ("--runtime-config=bacth/v1=true", "unknown api group bacth"),
+        ("--runtime-config=batch=false", "invalid key"),
+        ("--runtime-config=api/all=false", "leaves no API"),
     ],
 )
 def test_a_gate_that_cannot_be_obeyed_is_refused(flag, notice):

@@ -10,6 +10,8 @@ from sextant.api._versions.removed import removed_resources
 from sextant.api.kinds import Resource, catalog
 
 _CORE_SPELLINGS = ("v1", "api/v1")
+_GROUPS_NOT_SERVED = ("extensions", "internal.apiserver.k8s.io")
+"""kube-apiserver knows these too."""
 _WILDCARDS = ("api/all", "api/ga", "api/beta", "api/alpha")
 
 
@@ -24,6 +26,22 @@ def disabled_resources(profile: ApiProfile) -> set[str]:
         for resource in _resources(profile)
         if not next((entries[key] for key in _keys(resource) if key in entries), True)
     }
+
+
+def invalid_entries(profile: ApiProfile) -> Iterator[str]:
+    """Describe the entries with which kube-apiserver refuses to start."""
+    entries = dict(profile.runtime_config)
+    if entries == {"api/all": False}:
+        yield "--runtime-config api/all=false alone leaves no API: enable some too"
+    groups = {resource.group for resource in _resources(profile)}.union(_GROUPS_NOT_SERVED)
+    for key in entries:
+        if key in (*_WILDCARDS, "api/legacy"):
+            continue
+        group, slash, _ = _canonical(key).partition("/")
+        if not slash:
+            yield f"--runtime-config {key}: invalid key, want GROUP/VERSION or GROUP/VERSION/RESOURCE"
+        elif group not in groups:
+            yield f"--runtime-config {key}: unknown api group {group}"
 
 
 def unmet_entries(profile: ApiProfile, absent: Collection[str]) -> Iterator[str]:
@@ -56,4 +74,8 @@ def _keys(resource: Resource) -> tuple[str, ...]:
 
 
 def _canonical(key: str) -> str:
-    return "/v1" if key in _CORE_SPELLINGS else key
+    """Return a key with the core group spelled as the empty group."""
+    for spelling in _CORE_SPELLINGS:
+        if key == spelling or key.startswith(f"{spelling}/"):
+            return "/v1" + key.removeprefix(spelling)
+    return key

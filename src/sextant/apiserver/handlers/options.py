@@ -143,16 +143,14 @@ async def _delete_document(ctx: RequestContext) -> JSONObject:
     if not isinstance(document, dict) or document.get("kind") not in ("DeleteOptions", "", None):
         kind = document.get("kind") if isinstance(document, dict) else type(document).__name__
         raise status.bad_request(f"expected a DeleteOptions body, not {kind}")
-    for name, types in _DELETE_TYPES.items():
+    for name, expected in _DELETE_TYPES.items():
         value = document.get(name)
-        if value is not None and not isinstance(value, types):
+        if value is not None and type(value) is not expected:  # a bool is no int here
             raise status.bad_request(f"DeleteOptions cannot be handled: field {name} has the wrong type")
-    if isinstance(seconds := document.get("gracePeriodSeconds"), bool):
-        document["gracePeriodSeconds"] = int(seconds)  # released versions took true and false
     return document
 
 
-_DELETE_TYPES: dict[str, type | tuple[type, ...]] = {
+_DELETE_TYPES: dict[str, type] = {
     "gracePeriodSeconds": int,
     "propagationPolicy": str,
     "orphanDependents": bool,

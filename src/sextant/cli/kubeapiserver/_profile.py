@@ -1,6 +1,7 @@
 """``--emulated-version``, ``--feature-gates`` and ``--runtime-config``.
 
-A gate that cannot be obeyed is an error. An API that cannot be added gets a notice, and its clients get 404.
+A gate that cannot be obeyed is an error, as is an API entry that kube-apiserver refuses.
+An API that cannot be added gets a notice, and its clients get 404.
 """
 
 import os
@@ -23,8 +24,9 @@ def read_profile(flags: Flags) -> tuple[ApiProfile, list[str]]:
         return profile, []
     from sextant.api._versions.emulation import emulation_of
     from sextant.api._versions.gates import unmet_gates
+    from sextant.api._versions.runtime_config import invalid_entries
 
-    if unmet := list(unmet_gates(profile)):
+    if unmet := [*unmet_gates(profile), *invalid_entries(profile)]:
         raise click.ClickException("; ".join(unmet))
     return profile, list(emulation_of(profile).notices)
 
