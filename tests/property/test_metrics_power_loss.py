@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 
 from sextant.foundation.files import fsync_dir
-from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.head.exemplars import Exemplars
 from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
@@ -21,6 +20,7 @@ from sextant.prometheus.model.labels import labels_of
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import PowerLoss, Survival
 from tests.support.effort import scaled
+from tests.support.plain_selection import answer
 
 pytestmark = pytest.mark.slow
 

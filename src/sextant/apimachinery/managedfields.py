@@ -7,6 +7,7 @@ structured-merge-diff's updater.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import reduce
 from typing import Any, NamedTuple
 
@@ -57,14 +58,17 @@ class AllExcept:
         self.paths = [tuple(name if name == fieldset.ANY else f"f:{name}" for name in path) for path in paths]
 
 
-class InOwnVersion(list[tuple[str, ...]]):
+@dataclass(frozen=True, slots=True)
+class InOwnVersion:
     """Reset fields that hold only for managers of the request's API version, as at a custom resource's main endpoint.
 
     For the other managers a write counts as it was sent: an update without a status ends their ownership of it.
     """
 
+    paths: Sequence[tuple[str, ...]]
 
-ResetFields = Sequence[tuple[str, ...]] | AllExcept
+
+ResetFields = Sequence[tuple[str, ...]] | AllExcept | InOwnVersion
 """The paths that an endpoint ignores."""
 
 
@@ -113,10 +117,13 @@ def decode_managers(entries: Any) -> Managers:
 
 def encode_managers(managers: Mapping[ManagerKey, VersionedSet]) -> list[JSONObject]:
     """Write ``managedFields`` in upstream's order: operation, time, manager, version, subresource."""
-    rows = sorted(
-        managers.items(), key=lambda item: (item[0][1], item[1].time or "", item[0][0], item[1][1], item[0][3])
-    )
+    rows = sorted(managers.items(), key=_upstream_order)
     return [_entry(writer, owned) for writer, owned in rows]
+
+
+def _upstream_order(row: tuple[ManagerKey, VersionedSet]) -> tuple[str, ...]:
+    writer, owned = row
+    return writer.operation, owned.time or "", writer.manager, owned.api_version, writer.subresource
 
 
 def _entry(writer: ManagerKey, owned: VersionedSet) -> JSONObject:
@@ -212,7 +219,8 @@ def _decoded_or_none(entries: Any) -> Managers | None:
 def _ownable(fields: FieldSet, reset_fields: ResetFields) -> FieldSet:
     if isinstance(reset_fields, AllExcept):
         return fieldset.only_trees(fields, reset_fields.paths)
-    for path in reset_fields:
+    paths = reset_fields.paths if isinstance(reset_fields, InOwnVersion) else reset_fields
+    for path in paths:
         if f"f:{path[0]}" in fields:
             fields = fieldset.without_trees(fields, tuple(f"f:{name}" for name in path))
     return fields

@@ -7,8 +7,8 @@ from typing import Any
 import orjson
 
 from sextant.cluster._unmarked_agents import explorers_without_marks
-from sextant.cluster.bundled.parts import POD_LOGS, POD_LOGS_FILE
-from sextant.cluster.layout import Layout
+from sextant.cluster.bundled.parts import POD_LOGS
+from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.roles import credentials_directory
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import yamlio

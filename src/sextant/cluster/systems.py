@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Literal
 
 from sextant.cluster import roles
-from sextant.cluster.bundled.parts import KUBE_STATE_METRICS, MESH_CRDS, POD_LOGS_FILE
+from sextant.cluster.bundled.parts import KUBE_STATE_METRICS, MESH_CRDS
 from sextant.cluster.configured_ports import configured_ports
 from sextant.cluster.defaults import alertmanager
 from sextant.cluster.installed import installed
-from sextant.cluster.layout import Layout
+from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.ports import CONSOLE_PORT, LISTENERS, start_ports
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import _presence

@@ -18,7 +18,6 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
-FINALIZER = PROTECTION_FINALIZER  # a released name
 _POD, _CLAIM = "pod:", "claim:"
 
 
@@ -129,7 +128,7 @@ class ResourceClaimController:
         status, namespace, held = claim.get("status") or {}, meta.namespace(claim), meta.finalizers(claim)
         reserved = status.get("reservedFor") or []
         active = [user for user in reserved if not (_is_pod(user) and await self._is_done(namespace, user))]
-        is_ours = FINALIZER in held and not active  # allocated by a scheduler, and no longer used
+        is_ours = PROTECTION_FINALIZER in held and not active  # allocated by a scheduler, and no longer used
         if active != reserved or (is_ours and status.get("allocation") and meta.deletion_timestamp(claim)):
             kept = {} if is_ours else status
             await self._client.update_status(RESOURCECLAIMS, {**claim, "status": {**kept, "reservedFor": active}})
@@ -142,7 +141,7 @@ class ResourceClaimController:
 
     async def _unprotect(self, claim: JSONObject) -> None:
         if not _is_allocated(claim):
-            kept = [name for name in meta.finalizers(claim) if name != FINALIZER]
+            kept = [name for name in meta.finalizers(claim) if name != PROTECTION_FINALIZER]
             await self._client.update(RESOURCECLAIMS, with_finalizers(claim, kept))
 
     def _has_finished_owner(self, claim: JSONObject) -> bool:

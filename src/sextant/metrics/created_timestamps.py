@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.fanout import Storage
 from sextant.prometheus._columns.columns import (
@@ -41,13 +41,13 @@ class ZeroingStorage(Appendable):
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
         self._added = []
         if samples.start_times is None:
-            return append_batch(self._storage, samples)
+            return self._storage.append_batch(samples)
         rows = enumerate(zip(samples.keys, samples.start_times.tolist(), samples.times.tolist(), strict=True))
         started = [place for place, (key, start, time) in rows if 0 < start < time and self._is_new(key, start)]
         if not started:
-            return append_batch(self._storage, samples)
+            return self._storage.append_batch(samples)
         extended, origins = _with_zeros(samples, np.array(started), samples.start_times[started])
-        outcome = append_batch(self._storage, extended)
+        outcome = self._storage.append_batch(extended)
         zeros = np.flatnonzero((origins < 0) & (extended.times > self.started_at)).tolist()
         stored = (extended.sample(place) for place in zeros if place not in outcome.refusals)
         self._added = [Sample(zero.labels, zero.time, zero.value) for zero in stored]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from sextant.metrics.model.keyed import Appendable
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples
 from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.core.counter_resets import continues
@@ -38,6 +38,15 @@ class MemoryStorage(Appendable):
         self._series: dict[Labels, _Series] = {}
         self._by_name: dict[str, list[_Series]] = {}
         self.metadata: dict[str, Metadata] = {}
+
+    def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
+        """Append a batch through ``append``, since this storage keeps ``Sample`` objects anyway."""
+        decoded = samples.decoded()
+        refused = self.append(decoded)
+        places = {id(sample): place for place, sample in enumerate(decoded)}
+        # A subclass that rewrites samples returns other objects. Those are counted as the first samples of the batch.
+        refusals = {places.get(id(sample), number): reason for number, (sample, reason) in enumerate(refused)}
+        return AppendOutcome(refusals, samples.exemplars)
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
         refused: list[tuple[Sample, Refusal]] = []

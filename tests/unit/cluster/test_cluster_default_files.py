@@ -5,10 +5,9 @@ import json
 import pytest
 
 from sextant.cluster._migrations import migrate_data_directory
-from sextant.cluster.bundled.parts import POD_LOGS_FILE
 from sextant.cluster.confinement.configured import needs_of
 from sextant.cluster.defaults import config_files
-from sextant.cluster.layout import Layout
+from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.pod_logs import pod_logs_configuration, pod_logs_warning
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.systems import SYSTEMS

@@ -5,6 +5,7 @@ import base64
 import orjson
 import pytest
 
+from sextant.api._device_claims import PROTECTION_FINALIZER
 from sextant.apimachinery.meta import annotations, finalizers, labels, parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.allocators import ServiceAllocation
@@ -227,9 +228,7 @@ async def test_a_claim_is_made_from_its_template_and_released_with_its_pod(world
     )
 
     # What kube-scheduler does when it allocates the claim.
-    await world.client.patch(
-        r.RESOURCECLAIMS, name, {"metadata": {"finalizers": [resourceclaims.FINALIZER]}}, "default"
-    )
+    await world.client.patch(r.RESOURCECLAIMS, name, {"metadata": {"finalizers": [PROTECTION_FINALIZER]}}, "default")
     status = {"allocation": {}, "reservedFor": [{"resource": "pods", "name": "job", "uid": pod["metadata"]["uid"]}]}
     await world.client.patch(r.RESOURCECLAIMS, name, {"status": status}, "default", subresource="status")
     await world.client.patch(r.PODS, "job", {"status": {"phase": "Succeeded"}}, "default", subresource="status")

@@ -7,9 +7,7 @@ from typing import TYPE_CHECKING
 from sextant.api.defaults.core import NAMESPACE_LABEL
 from sextant.api.strategies import checks
 from sextant.api.strategies.addresses import check_cidr, cidr_warnings, repeats_family
-from sextant.api.strategies.claims import check_claim_spec  # noqa: F401 - released here
 from sextant.api.strategies.declarative import POSITIVE, each, struct
-from sextant.api.strategies.events import EventStrategy  # noqa: F401 - released here
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy
 from sextant.api.strategies.persistentvolumes import PersistentVolumeClaimStrategy, PersistentVolumeStrategy
 from sextant.api.strategies.podspec import check_json_annotation

@@ -25,10 +25,8 @@ from sextant.api.strategies.declarative import (
     unique_by,
 )
 from sextant.api.strategies.resources import check_claim_names, check_requirements
-from sextant.api.strategies.security import (  # noqa: F401 - released here
+from sextant.api.strategies.security import (
     CONTAINER_CONTEXT,
-    check_apparmor,
-    check_seccomp,
     no_backsteps,
     relative_path,
 )

@@ -7,16 +7,9 @@ from typing import TYPE_CHECKING
 
 from sextant.api.strategies import checks, declarative
 from sextant.api.strategies.addresses import check_canonical_cidr, check_canonical_ip, repeats_family
-from sextant.api.strategies.admission import AdmissionPolicyStrategy  # noqa: F401 - released here
 from sextant.api.strategies.declarative import PATH_SEGMENT, PORT, REQUIRED, SUBDOMAIN, Required, each, struct
 from sextant.api.strategies.generic import ALL_METADATA, METADATA, SPEC, Strategy
 from sextant.api.strategies.resourceslices import ResourceSliceStrategy
-from sextant.api.strategies.storage import (  # noqa: F401 - released here
-    AttributesClassStrategy,
-    CSIDriverStrategy,
-    StorageCapacityStrategy,
-)
-from sextant.api.strategies.trust import PodCertificateStrategy, TrustBundleStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import dns1035_label

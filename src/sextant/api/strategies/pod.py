@@ -9,7 +9,7 @@ from sextant.api.strategies import checks, security
 from sextant.api.strategies.containers import check_image
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy
 from sextant.api.strategies.podspec import MIRROR_ANNOTATION, check_pod_annotations, check_pod_spec
-from sextant.api.strategies.podwarnings import APPARMOR_TEXT, pod_warnings, template_warnings  # noqa: F401 - released
+from sextant.api.strategies.podwarnings import APPARMOR_TEXT, pod_warnings
 from sextant.api.strategies.scheduling import merge_label_keys
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.validation import dns1123_subdomain

@@ -6,10 +6,6 @@ from typing import TYPE_CHECKING, ClassVar
 
 from sextant.api.conversion import convert
 from sextant.api.strategies import checks
-from sextant.api.strategies.admission import (  # noqa: F401 - released here
-    WebhookConfigurationStrategy,
-    check_client_config,
-)
 from sextant.api.strategies.autoscaling import REFERENCE, check_autoscaling
 from sextant.api.strategies.declarative import each, enum, struct
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
@@ -17,7 +13,6 @@ from sextant.api.strategies.podwarnings import DEPRECATED_NODE_LABELS
 from sextant.api.strategies.resources import check_requirements
 from sextant.api.strategies.scheduling import check_toleration
 from sextant.api.strategies.signingrequests import CertificateSigningRequestStrategy
-from sextant.api.strategies.storage import StorageClassStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.schema.formats import string_format

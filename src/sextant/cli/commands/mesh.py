@@ -136,7 +136,7 @@ def _ask_envoy(connection: Connection, proxy: str, *requests: str, print_body: C
     """Send each ``METHOD TARGET`` to the admin port of ``[TYPE/]NAME[.NAMESPACE]``, and print the last answer."""
     from sextant.cli.kubectl.pods import named_pods
     from sextant.cli.kubectl.port_forward import exchange
-    from sextant.mesh.inject.bootstrap import ADMIN_PORT
+    from sextant.mesh.inject.agent import ADMIN_PORT
 
     connection, proxy = _in_its_namespace(connection, proxy)
 

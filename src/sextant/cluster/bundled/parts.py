@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from sextant.cluster.layout import POD_LOGS_FILE as POD_LOGS_FILE  # noqa: PLC0414 - a released name
-
 CLUSTER_DNS: Final = "cluster-dns"
 FLOWS: Final = "flows"
 INGRESS: Final = "ingress"

@@ -6,10 +6,7 @@ import signal
 import time
 from collections.abc import Sequence
 
-from sextant.cluster._capture.pods import Pod as Pod  # noqa: PLC0414 - released here
-from sextant.cluster._capture.pods import container_states as container_states  # noqa: PLC0414 - released here
-from sextant.cluster._capture.pods import node_layouts as node_layouts  # noqa: PLC0414 - released here
-from sextant.cluster._capture.pods import pods_of as pods_of  # noqa: PLC0414 - released here
+from sextant.cluster._capture.pods import Pod
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock

@@ -4,11 +4,11 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.client.resources import PODS
+from sextant.cluster._capture.pods import container_states
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import running_node_names
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.snapshots.pods import container_states
 from sextant.cluster.supervision.readiness import NotReadyError, wait_until
 from sextant.runtime.pods.state import RUNNING
 from sextant.wire.http.messages import TransportError

@@ -17,6 +17,7 @@ import msgspec
 from sextant.apiserver.pki._rotation import fingerprints, load_record
 from sextant.cluster._capture.copying import copy_tree, make_durable
 from sextant.cluster._capture.disks import DiskWatch, require_mounted
+from sextant.cluster._capture.pods import node_layouts, pods_of
 from sextant.cluster._capture.revocations import carry_removals
 from sextant.cluster._keys.essentials import NOT_BACKED_UP
 from sextant.cluster._stores import record_restored
@@ -312,8 +313,8 @@ def _stop_pods(
     pods.discard(
         [
             pod
-            for node in pods.node_layouts(layout)
-            for pod in pods.pods_of(node)
+            for node in node_layouts(layout)
+            for pod in pods_of(node)
             if journal.restarts_all
             or pod.differs_from(manifest.containers)
             or (manifest.has_volumes and pod.uses_volume)

@@ -45,7 +45,7 @@ class AttachDetachController:
         self._claims.add_index("volume", _volume_of_claim)
         self._volumes.add_index("driver", _driver_of_volume)
         self._attachments.add_index("volume", _volume_of_attachment)
-        self.runner = Runner("attach-detach", self._sync_key, context.clock)
+        self.runner = Runner("attach-detach", self.sync, context.clock)
         self.runner.watch(pods, self._volumes_of_pod)
         self.runner.watch(claims, _volume_of_claim)
         self.runner.watch(volumes)
@@ -65,13 +65,7 @@ class AttachDetachController:
     async def run(self) -> None:
         await self.runner.run()
 
-    async def sync(self, _key: str) -> Result | None:
-        """Reconcile the VolumeAttachments of all PersistentVolumes. The key is ignored."""
-        for volume in self._volumes.list():
-            await self._sync_volume(meta.name(volume))
-        return None
-
-    async def _sync_key(self, key: str) -> Result | None:
+    async def sync(self, key: str) -> Result | None:
         if not key.startswith(_NODE_KEY):
             return await self._sync_volume(key)
         await self._report_attached(key.removeprefix(_NODE_KEY))

@@ -11,8 +11,7 @@ from sextant.mesh.generate.envoy import ADS, address, extension, http_options, s
 from sextant.mesh.generate.ingress_filters import CONTROL_PLANE
 from sextant.mesh.generate.readiness import READINESS_LAYER
 from sextant.mesh.generate.schema import ConfigSource
-from sextant.mesh.inject.agent import ADMIN_PORT as ADMIN_PORT  # noqa: PLC0414 - also public here
-from sextant.mesh.inject.agent import Agent, agent_clusters, agent_listeners
+from sextant.mesh.inject.agent import ADMIN_PORT, Agent, agent_clusters, agent_listeners
 from sextant.mesh.model.workloads import LOOPBACK
 from sextant.mesh.xds.resources import SECRET
 

@@ -13,6 +13,7 @@ from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, generalizations, intersection
 from sextant.mesh.model.kinds import ROUTE_KINDS
 from sextant.mesh.model.locality import NODE_LABEL
+from sextant.mesh.model.peers import NAME_LABELS
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import (
@@ -24,7 +25,7 @@ from sextant.mesh.model.service_registry import (
     services_named,
 )
 from sextant.mesh.model.services import Service
-from sextant.mesh.model.workloads import GATEWAY_NAME, NAME_LABELS, ROUTER, Workload
+from sextant.mesh.model.workloads import GATEWAY_NAME, ROUTER, Workload
 
 MESH_GATEWAY: Final = "mesh"
 MAX_EXPANDED_BYTES: Final = 4 << 20

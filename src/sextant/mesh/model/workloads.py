@@ -8,8 +8,7 @@ from typing import Final
 from sextant.foundation.errors import SextantError
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.locality import Locality, augmented, pod_locality
-from sextant.mesh.model.peers import NAME_LABELS as NAME_LABELS  # noqa: PLC0414 - also public here
-from sextant.mesh.model.peers import Peer
+from sextant.mesh.model.peers import NAME_LABELS, Peer
 from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.messages import Node
 

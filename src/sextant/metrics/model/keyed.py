@@ -129,8 +129,8 @@ class AppendOutcome:
 class Appendable(Protocol):
     """The write interface for rules, remote write and OTLP, used on the event loop's thread.
 
-    A storage implements ``append_batch`` and inherits ``append``. One that keeps ``Sample`` objects anyway, as
-    ``MemoryStorage`` does, may do it the other way round. Scrapes write through ``prometheus.model.batch.Sink``.
+    A storage implements ``append_batch`` and inherits ``append``.
+    Scrapes write through ``prometheus.model.batch.Sink``.
     """
 
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
@@ -142,12 +142,7 @@ class Appendable(Protocol):
             OSError: the WAL write failed; nothing was appended.
 
         """
-        decoded = samples.decoded()
-        refused = self.append(decoded)
-        places = {id(sample): place for place, sample in enumerate(decoded)}
-        # A storage that rewrites samples returns other objects. Those are counted as the first samples of the batch.
-        refusals = {places.get(id(sample), number): reason for number, (sample, reason) in enumerate(refused)}
-        return AppendOutcome(refusals, samples.exemplars)
+        ...
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
         """Append ``Sample`` objects as one batch, and return the rejected ones with the reason."""
@@ -157,10 +152,3 @@ class Appendable(Protocol):
         return [(samples[place], reason) for place, reason in sorted(outcome.refusals.items())]
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None: ...
-
-
-def append_batch(storage: Appendable, samples: KeyedSamples) -> AppendOutcome:
-    """Append a batch to any storage, also to a user's own that has only ``append`` and inherits nothing."""
-    if hasattr(storage, "append_batch"):
-        return storage.append_batch(samples)
-    return Appendable.append_batch(storage, samples)

@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
-from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples
 from sextant.metrics.model.storage import Sample
 from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, Sink, TargetSink
 from sextant.prometheus.model.histogram import Histogram
@@ -59,7 +59,7 @@ class FanoutStorage(Appendable):
         return _HeardTarget(self._storage.target(labels), labels, self.listeners, self._added)
 
     def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
-        outcome = append_batch(self._storage, samples)
+        outcome = self._storage.append_batch(samples)
         if self.listeners and len(samples.keys) > len(outcome.refusals):
             taken = replace(samples, exemplars=outcome.new_exemplars)
             if outcome.refusals:

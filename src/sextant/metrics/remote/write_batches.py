@@ -1,26 +1,23 @@
 """Splits stored samples into *parts*: batches of bounded size from which remote-write requests are built."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.config.sections import RemoteWrite
 from sextant.metrics.model.keyed import KeyedSamples
-from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.write_request import encode_symbols
 from sextant.prometheus import relabel
 from sextant.prometheus._columns.columns import NO_EXEMPLARS, ExemplarColumns, HistogramColumns, time_column
 from sextant.prometheus._columns.keys import decode_key, encode_key
 from sextant.prometheus._columns.write_encoder import RequestEncoder
-from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
-from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.prometheus.model.batch import Batch, Metadata
+from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.prompb import TYPES
 
 STALE: Final = np.uint64(0x7FF0000000000002).view(np.float64)
@@ -30,35 +27,19 @@ _GENERATION_SECONDS: Final = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class UntemplatedSeries:
-    """A sample for ``Part.singles``."""
-
-    labels: Labels
-    time: int
-    value: float | Histogram
-    exemplars: Sequence[Exemplar] = ()
-    start_time: int = 0
-    metadata: Metadata = field(default_factory=Metadata)
-
-
-@dataclass(frozen=True, slots=True)
 class Part:
     """A batch of samples that is queued for remote write. A request consists of one or more of these parts."""
 
     latest: int
     """The highest timestamp in the part."""
-    template: Any = None
-    columns: Any = None
-    singles: Sequence[UntemplatedSeries] = ()
-    """The forms in which callers of earlier releases give samples. ``PartBuilder`` sets only ``samples``."""
+    samples: KeyedSamples
+    """Their keys are the labels to send."""
     shard: int = 0
     shard_count: int = 1
     """The part's series are those whose hash, modulo this number, is ``shard``."""
-    samples: KeyedSamples | None = None
-    """Their keys are the labels to send."""
 
     def __len__(self) -> int:
-        return len(self.samples.keys if self.samples else ()) + len(self.template or ()) + len(self.singles)
+        return len(self.samples.keys)
 
 
 @dataclass(slots=True)
@@ -199,7 +180,7 @@ def request_body(parts: Sequence[Part], *, is_second: bool) -> bytes:
     """Encode samples as a Snappy-compressed remote-write request. ``is_second`` selects protocol 2.0 instead of 1.0."""
     encoder = RequestEncoder(partial(_describe, {}), is_second=is_second)
     for part in parts:
-        samples = part.samples or _keyed(part.singles)
+        samples = part.samples
         encoder.describe = partial(_describe, samples.metadata)
         encoder.add(
             list(samples.keys),
@@ -209,14 +190,4 @@ def request_body(parts: Sequence[Part], *, is_second: bool) -> bytes:
             (samples.histograms.places.tolist(), samples.histograms.packed),
             (samples.exemplars.places.tolist(), samples.exemplars.packed),
         )
-    pieces, symbol_count = [encoder.finish()], len(encoder.symbols)
-    for part in parts:
-        if part.template is not None:
-            pieces += encode_symbols(part.template.symbols), part.template.fill(part.columns, symbol_count)
-            symbol_count += len(part.template.symbols)
-    return pack(b"".join(pieces))
-
-
-def _keyed(singles: Sequence[UntemplatedSeries]) -> KeyedSamples:
-    samples = [Sample(one.labels, one.time, one.value, one.start_time, tuple(one.exemplars)) for one in singles]
-    return replace(KeyedSamples.of(samples), metadata={dict(one.labels).get(NAME, ""): one.metadata for one in singles})
+    return pack(encoder.finish())

@@ -12,7 +12,7 @@ import numpy as np
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.clock import Clock
-from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples, append_batch
+from sextant.metrics.model.keyed import Appendable, AppendOutcome, KeyedSamples
 from sextant.metrics.model.storage import Refusal
 from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request
 from sextant.metrics.remote.compression import LARGEST_BODY, BodyError, unpack
@@ -84,7 +84,7 @@ class WriteReceiver:
         received = _without_future(received, int(self._clock.now() * 1000) + AHEAD_MILLISECONDS)
         samples = self._with_waiting(received.samples, received.lone_exemplars)
         try:
-            outcome = append_batch(self._storage, samples)
+            outcome = self._storage.append_batch(samples)
         except OSError as error:
             self._logger.error("Error while storing the remote write request", extra={"err": str(error)})  # noqa: TRY400 - the place is known
             return _refusal(500, str(error), _counts(0, 0, 0) if tells_counts else [])

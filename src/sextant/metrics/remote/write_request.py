@@ -1,11 +1,9 @@
 """Small pieces of remote write's encoding. ``prometheus._columns.write_encoder`` encodes whole requests."""
 
-from collections.abc import Sequence
 from typing import Final
 
 from sextant.prometheus._columns.keys import encode_key
 from sextant.prometheus.model.labels import Labels
-from sextant.wire.proto.codec import length_delimited
 
 TIME_WIDTH: Final = 6
 """The bytes that the varint of a timestamp takes, up to ``LATEST_TIME``."""
@@ -15,8 +13,3 @@ LATEST_TIME: Final = 1 << 7 * TIME_WIDTH
 def encode_labels(labels: Labels) -> bytes:
     """Encode labels as the protobuf ``labels`` field of a remote write 1.0 ``TimeSeries``."""
     return encode_key(tuple(map(tuple, labels)))
-
-
-def encode_symbols(symbols: Sequence[str]) -> bytes:
-    """Encode the symbol table of a remote write 2.0 request."""
-    return b"".join(length_delimited(b"\x22", symbol.encode()) for symbol in symbols)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from sextant.metrics.model._label_keys import recorded
-from sextant.metrics.model.keyed import Appendable, KeyedSamples, append_batch, local_key
+from sextant.metrics.model.keyed import Appendable, KeyedSamples, local_key
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
@@ -61,4 +61,4 @@ class RecordedSamples:
             return storage.append(self.decoded())
         times, values = np.full(len(self), self.time), np.array(self.values, np.float64)
         keyed = KeyedSamples(self.series.keys, times, values, self.series.by_key.__getitem__, holds_labels=True)
-        return append_batch(storage, keyed).refused(keyed)
+        return storage.append_batch(keyed).refused(keyed)

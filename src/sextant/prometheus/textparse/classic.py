@@ -9,13 +9,11 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from librt.vecs import vec
-
 from sextant.prometheus._columns.columns import unpack_histogram
 from sextant.prometheus._columns.histogram_builder import HistogramBuilder
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
+from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels
-from sextant.prometheus.textparse._decoding.custom_buckets import from_samples, set_custom_buckets
+from sextant.prometheus.textparse._decoding.custom_buckets import from_samples
 from sextant.prometheus.textparse.columns import Admission, Floats
 
 COUNTING_TYPES: Final = frozenset({"counter", "histogram", "summary"})
@@ -162,26 +160,6 @@ class ClassicHistogram:
     @property
     def places(self) -> list[int]:
         return [place for place in (self.count, self.sum, *self.buckets.values()) if place is not None]
-
-
-def with_custom_buckets(
-    bounds: Sequence[float], cumulative: Sequence[float], count: float | None, total: float, *, is_gauge: bool = False
-) -> Histogram | None:
-    """Convert a classic histogram to a native one with custom buckets.
-
-    ``bounds`` and ``cumulative`` are the buckets' ``le`` values and counts. ``count`` is ``_count``, or None to use the
-    last bucket's count, and ``total`` is ``_sum``. Return None if the counts are missing or inconsistent.
-    """
-    if count is None:
-        if not cumulative:
-            return None
-        count = cumulative[-1]
-    builder = HistogramBuilder()
-    if not set_custom_buckets(builder, vec[float](bounds), vec[float](cumulative), count):
-        return None
-    builder.sum = total
-    builder.reset_hint = CounterResetHint.GAUGE if is_gauge else CounterResetHint.UNKNOWN
-    return unpack_histogram(builder.finish())
 
 
 @dataclass(slots=True)

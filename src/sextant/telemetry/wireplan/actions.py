@@ -11,8 +11,7 @@ from sextant.telemetry.ottl.values import to_text
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_of, empty_pair
 from sextant.telemetry.wireplan.editors import MapEditor
-from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Memo, Predicate
-from sextant.telemetry.wireplan.views import METRIC_NAME
+from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Memo
 
 # what ``redaction`` does with an attribute, by its key
 KEEP: Final = object()
@@ -221,28 +220,3 @@ def _database_system(attributes: Attributes) -> str:
         if system:
             return system.lower()
     return ""
-
-
-@final
-class UpdateMetric(Predicate):
-    """``metrics_transform``'s ``update``, which then tells whether the metric has no data points.
-
-    ``names`` gives a metric's new name, or None if more may change. Only then is it decoded, for ``change``.
-    Only earlier releases' callers use it. It cannot move to ``compat``, as a ``Predicate`` must be compiled.
-    """
-
-    def __init__(self, names: Memo, change: Callable[[Any], None]) -> None:
-        self._names = names
-        self._change = change
-
-    def test(self, cursor: Cursor) -> bool:
-        metric, change = cursor.item.settled(), self._change
-        name = metric.text(METRIC_NAME)
-        new_name = self._names.call(name)
-        if not isinstance(new_name, str):
-            message = metric.to_message()
-            change(message)
-            metric.set_message(message)
-        elif new_name != name:
-            metric.set_text(METRIC_NAME, new_name)
-        return not metric.point_count()

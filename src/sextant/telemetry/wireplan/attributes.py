@@ -459,22 +459,6 @@ class Attributes:
                 return False
         return True
 
-    def write_sorted(self, out: BytesWriter) -> None:
-        """Append the attributes as a ``KeyValueList`` that does not depend on their order."""
-        entries: list[bytes] = []
-        for slot in self._slots:
-            offset, size = slot >> 24, slot >> 8 & 0xFFFF
-            if size:
-                entries.append(self._data[offset : offset + size])
-            else:
-                field = BytesWriter()
-                self._pairs[offset].write(field, _VALUES)
-                data = field.getvalue()
-                entries.append(data[read_varint(data, 1, len(data))[1] :])
-        entries.sort()
-        for entry in entries:
-            write_bytes(out, _VALUES, entry)
-
     def write(self, out: BytesWriter, tag: i64) -> None:
         """Append the attributes as fields with this ``tag``. Adjacent unchanged ones are copied as one slice."""
         data = self._data

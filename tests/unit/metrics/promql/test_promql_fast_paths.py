@@ -23,14 +23,12 @@ from sextant.metrics.promql.evaluation import evaluator, tiles
 from sextant.metrics.promql.values import sparse
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core import narrow, scan, selection_cache
-from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
-from sextant.metrics.tsdb.core.querier import Querier
-from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.web.result_json import render
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
+from tests.support.plain_selection import answer
 from tests.support.promql_cases import RANGE_FUNCTIONS, VECTOR_FUNCTIONS, call
 
 pytestmark = pytest.mark.slow
@@ -336,23 +334,6 @@ async def test_a_selection_in_parts_is_located_once_and_notices_changes(storage,
     assert select() is first
     storage.target(()).write(Batch(2000, series[:1], np.ones(1)))
     assert select() is not first
-
-
-@pytest.mark.parametrize("base", [object, Source])
-async def test_a_source_written_for_an_earlier_release_is_queried(storage, base):
-    class EarlierSource(base):
-        symbols = deletions = version = None
-
-        def __init__(self, source):
-            for name in ("symbols", "deletions", "version", "select", "labels", "rows", "pieces", "locate", "readers"):
-                setattr(self, name, getattr(source, name))
-
-    class Own(Querier):
-        def sources(self, start, end):
-            return list(map(EarlierSource, storage.sources(start, end)))
-
-    storage.append([Sample(labels_of({"__name__": "m"}), 1000, 7.0)])
-    assert Engine().instant("m", Own(), 2000).values.tolist() == [[7.0]]
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from sextant.metrics.remote import queue_manager
 from sextant.metrics.remote.backlog import Backlog
 from sextant.metrics.remote.fanout import FanoutStorage
 from sextant.metrics.remote.shards import Shards
-from sextant.metrics.remote.write_batches import Part, UntemplatedSeries
+from sextant.metrics.remote.write_batches import Part
 from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.tsdb import Storage
@@ -399,8 +399,10 @@ async def test_a_small_target_that_falls_behind_is_resharded_and_the_senders_end
 
 
 def test_a_request_for_a_shard_with_a_backlog_blocks_no_other_shard() -> None:
-    shards, sample = Shards(), UntemplatedSeries(series("x"), NOW, 1.0)
-    parts = [Part(NOW, singles=[sample] * size, shard=n, shard_count=4) for n, size in enumerate([15, 7, 11, 7])]
+    shards, sample = Shards(), Sample(series("x"), NOW, 1.0)
+    parts = [
+        Part(NOW, KeyedSamples.of([sample] * size), shard=n, shard_count=4) for n, size in enumerate([15, 7, 11, 7])
+    ]
     for _ in range(10):
         shards.add("target", parts, 0.0)
 

@@ -16,14 +16,12 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import storage as storage_module
-from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import HOUR, Options
 from sextant.metrics.tsdb.disk.blocks import Blocks
 from sextant.metrics.tsdb.disk.meta import BlockMeta, encode_meta
 from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus import importer, walrecords
-from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
 from sextant.metrics.tsdb.prometheus.blockfiles import read_block
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
@@ -37,6 +35,8 @@ from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
+from tests.support.bitstream import BitReader, BitWriter
+from tests.support.plain_selection import answer
 from tests.support.waits import until
 
 from .samples import START, layout, named, samples

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_starts, sorted_unique
-from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
+from sextant.metrics.model.samples import ABSENT, is_absent
 from sextant.metrics.tsdb._packed import hints
 from sextant.metrics.tsdb.core.counter_resets import rechecked_columns
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Source, Times, Values
@@ -126,20 +126,6 @@ class MergedSeriesSet:
                 group = _read_group(group_parts, series_ids[offset : offset + batch_size])
                 if len(group.numbers):
                     yield group
-
-
-def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
-    merged = MergedSeriesSet(sources, [matchers])
-    # Building all labels at once is faster. Above MAX_LABELS they are built per group, to bound memory.
-    all_labels = merged.labels(np.arange(merged.count)) if 0 < merged.count <= MAX_LABELS else None
-    for group in merged.read(start, end):
-        series_ids = group.numbers
-        labels = (
-            merged.labels(series_ids)
-            if all_labels is None
-            else [all_labels[series_id] for series_id in series_ids.tolist()]
-        )
-        yield SeriesGroup(labels, group.times, group.values, group.histograms)
 
 
 def in_order(

@@ -9,7 +9,7 @@ import numpy as np
 
 from sextant.metrics.model._sorting import sorted_series, sorted_texts
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.tsdb.core.merge import MergedSeriesSet, answer
+from sextant.metrics.tsdb.core.merge import MergedSeriesSet
 from sextant.metrics.tsdb.core.scan import SelectedSeries
 from sextant.metrics.tsdb.core.selection_cache import SelectionCache
 from sextant.metrics.tsdb.core.series_set import Source
@@ -31,9 +31,6 @@ class Querier(ABC):
 
     def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
         sources = self.sources(start, end)
-        for source in sources:
-            if not getattr(source, "serves_selections", False):  # a source need not inherit the default
-                return answer(sources, matchers, start, end)
         return SelectedSeries(partial(self.selections.get, sources, matchers, start, end), start, end)
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:

@@ -1,7 +1,7 @@
 """The read interface of heads and blocks, which return pieces: series that share their timestamps."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -127,9 +127,6 @@ class Deletion(Protocol):
 
 class Source(Protocol):
     """The read interface of a head or a block. Series references are valid only within one of them."""
-
-    serves_selections: ClassVar[bool] = False
-    """Whether it has all the methods below. Other sources, such as earlier releases', are read through ``pieces``."""
 
     @property
     def first_time(self) -> int: ...

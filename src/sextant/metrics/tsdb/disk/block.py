@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import ClassVar, Final
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -107,8 +107,6 @@ class BlockPiece:
 
 class Block:
     """An on-disk block, immutable except for its tombstones. Reads are thread-safe."""
-
-    serves_selections: ClassVar[bool] = True
 
     def __init__(self, directory: Path, report: Callable[[Corruption], None]) -> None:
         self.directory = directory

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import ClassVar, Final
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -51,8 +51,6 @@ class ColumnBlockPiece:
 
 class Head:
     """The in-memory head. One thread writes and others may read. Input is already validated and in the WAL."""
-
-    serves_selections: ClassVar[bool] = True
 
     def __init__(self) -> None:
         self.index = HeadIndex()
