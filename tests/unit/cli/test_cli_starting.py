@@ -43,7 +43,6 @@ NOTHING = {
     "kubelet_port": None,
     "node_name": None,
     "node_ip": None,
-    "with_node": None,
     "only": None,
     "without": None,
 }
@@ -54,11 +53,11 @@ def again(last, **told):
 
 
 def test_what_was_chosen_stays_chosen():
-    first = again(ClusterSettings(), port=7443, node_name="a", with_node=False)
+    first = again(ClusterSettings(), port=7443, node_name="a", without=("node",))
     assert (first.port, first.node_name, first.node) == (7443, "a", False)
     assert again(first) == first
     assert again(first, port=8443).node_name == "a"
-    assert "node" not in again(first, with_node=True).without
+    assert "node" not in again(first, added=("node",)).without
 
 
 def test_systems_are_chosen_by_name():

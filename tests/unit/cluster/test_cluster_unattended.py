@@ -66,7 +66,13 @@ def sextant(*words):
 
 @pytest.mark.slow
 async def test_a_hung_system_logs_its_stacks_and_is_started_again(tmp_path):
-    words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path / "store")]
+    words = [
+        "run",
+        "etcd",
+        f"--listen-client-urls=http://127.0.0.1:{free_port()}",
+        "--data-dir",
+        str(tmp_path / "store"),
+    ]
     part, clock = ProcessSpec("store", words, tmp_path / "store.log"), VirtualClock()
     supervisor = Supervisor([part], clock, tmp_path / "parts.json")
     async with asyncio.timeout(100), asyncio.TaskGroup() as group:
@@ -116,7 +122,7 @@ async def test_a_rootless_nodes_pings_reach_the_supervisor():
 
 @pytest.mark.slow
 def test_the_watchdog_is_armed_only_after_the_start(tmp_path):
-    words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path)]
+    words = ["run", "etcd", f"--listen-client-urls=http://127.0.0.1:{free_port()}", "--data-dir", str(tmp_path)]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("")
         manager.settimeout(100)

@@ -22,7 +22,7 @@ from sextant.client.rest import RestClient
 from sextant.scheduler._devices.manager import DeviceManager
 from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
-from sextant.scheduler.explain.whatif import add_nodes, apply, drain
+from sextant.scheduler.explain.whatif import add_nodes, apply
 from sextant.scheduler.live import _claim_writer
 from sextant.scheduler.live.api_writer import ApiWriter
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
@@ -447,8 +447,6 @@ async def test_explain_and_what_if_count_devices():
         await client.delete(PODS, "x", "default")
         await add_node(client, "b")
         await client.create(RESOURCESLICES, resource_slice("b"))
-        async with take_snapshot(client) as cluster:
-            assert [move.target for move in await drain(cluster, ["a"])] == ["b"]
         template = {"metadata": {"name": "new"}, "spec": {"spec": claim("")["spec"]}}
         documents = [{"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", **template}]
         for name, template_name in (("first", "gpu"), ("second", "new"), ("third", "new"), ("fourth", "misspelt")):

@@ -29,19 +29,7 @@ def owned(kind, document):
     return document
 
 
-async def test_a_drained_pod_without_a_controller_is_lost_and_takes_no_room():
-    async with scheduling("a", "b") as client:
-        await client.create(PODS, pod("bare", "3", nodeName="a"))
-        await client.create(PODS, owned("ReplicaSet", pod("web", "3", nodeName="a")))
-        async with take_snapshot(client) as picture:
-            moves = await whatif.drain(picture, ["a"])
-    assert {one.pod.name: (one.source, one.target, one.reason) for one in moves} == {
-        "bare": ("a", "", "no controller would replace it"),
-        "web": ("a", "b", ""),
-    }
-
-
-async def test_draining_adding_and_explaining():
+async def test_adding_and_explaining():
     async with scheduling("a", "b") as client:
         for one in (
             owned("DaemonSet", pod("agent", nodeName="a")),
@@ -55,10 +43,6 @@ async def test_draining_adding_and_explaining():
         async with take_snapshot(client) as picture:
             found = await explain(await client.get(PODS, "three", "default"), picture.placer)
             assert (found.summary, [one.reason for one in found.verdicts]) == ("is on b", ["", "Insufficient cpu"])
-            assert [(one.pod.name, one.source, one.target) for one in await whatif.drain(picture, ["a"])] == [
-                ("one", "a", "b"),
-                ("two", "a", ""),
-            ]
         async with take_snapshot(client) as picture:
             assert [(one.pod.name, one.target) for one in await whatif.add_nodes(picture, 2, "a")] == [
                 ("w3", "a-new-1"),

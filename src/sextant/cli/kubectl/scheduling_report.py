@@ -88,14 +88,11 @@ def _tell(moves: Sequence[Move], nothing: str, output: str) -> int:
     """
     lost = sum(not move.target for move in moves)
     if output in DOCUMENT_FORMATS:
-        items = [
-            {"pod": move.pod.key, "from": move.source or None, "to": move.target or None, "reason": move.reason}
-            for move in moves
-        ]
+        items = [{"pod": move.pod.key, "to": move.target or None, "reason": move.reason} for move in moves]
         print_document(output, {"items": items})
     elif moves:
-        rows = [[move.pod.key, move.source or "-", move.target or "nowhere", move.reason] for move in moves]
-        show(format_table(["POD", "FROM", "TO", "WHY"], rows))
+        rows = [[move.pod.key, move.target or "nowhere", move.reason] for move in moves]
+        show(format_table(["POD", "TO", "WHY"], rows))
         show(f"{len(moves) - lost} of {len(moves)} pods find a place", err=True)
     else:
         show(nothing)

@@ -1,4 +1,4 @@
-"""What-if simulations: draining nodes, adding nodes and applying manifests. Each modifies the given snapshot."""
+"""What-if simulations: adding nodes and applying manifests. Each modifies the given snapshot."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -9,7 +9,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import CsiState
-from sextant.scheduler.explain._simulated_devices import copy_devices, release_claims
+from sextant.scheduler.explain._simulated_devices import copy_devices
 from sextant.scheduler.explain.cluster_snapshot import ClusterSnapshot
 from sextant.scheduler.explain.simulated_pods import PodSimulator
 from sextant.scheduler.live.placer import Placer
@@ -27,33 +27,8 @@ class Move:
     """A pod's simulated placement. If it is unschedulable, ``target`` is empty and ``reason`` says why."""
 
     pod: PodInfo
-    source: str
     target: str
     reason: str = ""
-
-
-async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
-    """Simulate a drain: cordon the nodes and reschedule their pods, except DaemonSet and static pods.
-
-    A pod without a controller is lost: it gets no target and takes no room.
-    """
-    snapshot = cluster.snapshot
-    leaving: list[PodInfo] = []
-    for name in dict.fromkeys(names):
-        node = find_node(snapshot.nodes.get, name)
-        snapshot.columns.set_node({**node, "spec": {**node.get("spec", {}), "unschedulable": True}})
-        there = snapshot.columns.node(snapshot.columns.slot_of[name]).pods.values()
-        leaving += (pod for pod in there if is_moved_by_drain(snapshot.document(pod)))
-    lost = {pod.uid for pod in leaving if not controller_of(snapshot.document(pod))}
-    for pod in leaving:
-        document = snapshot.document(pod)
-        snapshot.pods.put({**document, "spec": {**document["spec"], "nodeName": ""}})
-        snapshot.columns.remove_pod(pod.uid)
-        release_claims(snapshot.devices, document)
-    sources = {pod.uid: pod.node_name for pod in leaving}
-    moves = await place_all(cluster, [replace(pod, node_name="") for pod in leaving if pod.uid not in lost])
-    moves += (Move(pod, "", "", "no controller would replace it") for pod in leaving if pod.uid in lost)
-    return [replace(move, source=sources[move.pod.uid]) for move in moves]
 
 
 async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> list[Move]:
@@ -98,7 +73,7 @@ async def place_all(cluster: ClusterSnapshot, pods: Iterable[PodInfo]) -> list[M
     units: dict[str, list[PodInfo]] = {}
     for pod in sorted(pods, key=lambda one: -one.priority):
         if why := _held_back(cluster, pod):
-            moves.append(Move(pod, "", "", why))
+            moves.append(Move(pod, "", why))
         else:
             units.setdefault(pod.group or pod.uid, []).append(pod)
     for unit in units.values():
@@ -110,7 +85,7 @@ async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
     stages = placer.profiles[pods[0].scheduler].stages
     group = placer.snapshot.group(pods[0].group)
     placements = await placer.place_gang(pods, group) if group else [await placer.place(pods[0])]
-    moves = {pod.uid: Move(pod, "", one.node or "", "" if one.node else one.message) for pod, one in placements}
+    moves = {pod.uid: Move(pod, one.node or "", "" if one.node else one.message) for pod, one in placements}
     if pods[0].may_preempt and PREEMPTION in stages and not any(move.target for move in moves.values()):
         room = (
             placer.gang_victims(pods, group)
@@ -124,7 +99,7 @@ async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
                     placer.snapshot.columns.remove_pod(victim.uid)
                 placer.snapshot.assume(pod, victims.node)
                 names = ", ".join(victim.key for victim in leaving)
-                moves[pod.uid] = Move(pod, "", victims.node, names and f"preempts {names}")
+                moves[pod.uid] = Move(pod, victims.node, names and f"preempts {names}")
     return list(moves.values())
 
 
