@@ -14,24 +14,12 @@ from hypothesis.internal.conjecture import providers
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
 from tests.support.docker.engines import docker, real_docker, rootless_docker
-from tests.support.releases import (
-    each_release,
-    fifth_release,
-    fourth_release,
-    last_release,
-    release_tree,
-    second_release,
-    sixth_release,
-    third_release,
-)
+from tests.support.releases import last_release, release_tree, sixth_release
 from tests.support.stalls import steady_time
 
 __all__ = [
     "api_cluster",
     "docker",
-    "each_release",
-    "fifth_release",
-    "fourth_release",
     "kubectl",
     "last_release",
     "node_cluster",
@@ -40,10 +28,8 @@ __all__ = [
     "real_docker",
     "release_tree",
     "rootless_docker",
-    "second_release",
     "sixth_release",
     "steady_time",
-    "third_release",
 ]
 
 pytest_plugins = [
