@@ -42,16 +42,16 @@ def test_the_last_releases_workloads_keep_their_data_and_ports_in_both_forms(com
     write = "exec my_db sh -c 'for folder in /v/*; do echo kept >$folder/index.html; done'"
     everything = ["anonymous", "bound", "image", "named"]
 
-    def check(folders, *, has_workloads):
+    def check(folders, *, has_workloads, low_port=93):
         assert [line.split("/")[2] for line in sorted(compose("exec my_db grep -rl kept /v").lines)] == folders
-        until(lambda: (compose.ask(5093), compose.ask(8093)) == ("kept", "kept"), 60)
+        until(lambda: (compose.ask(5093), compose.ask(low_port)) == ("kept", "kept"), 60)
         assert bool(objects(compose, "deployments")) == has_workloads
 
     compose("up -d", released, "SEXTANT_COMPOSE_KUBERNETES=1")
     compose(write)
-    check(everything, has_workloads=True)
+    check(everything, has_workloads=True, low_port=8093)
     compose("up -d")
-    check(everything, has_workloads=False)
+    check(everything, has_workloads=False, low_port=8093)
     compose(write)
     compose.dev("--once")
     check(everything, has_workloads=True)

@@ -2,7 +2,8 @@
 
 import contextlib
 import enum
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from typing import Self
 
 from sextant.foundation.errors import SextantError, one_sentence
@@ -20,28 +21,21 @@ def missing_network(name: str) -> DevError:
     )
 
 
-class ComposeWarning(str):  # noqa: SLOT000 - a subclass of str cannot have slots
-    """The text of a warning about a Compose project, with fields for the code that chooses which warnings to show.
+@dataclass(frozen=True, slots=True)
+class ComposeWarning:
+    """A warning about a Compose project, with fields for the code that chooses which warnings to show."""
 
-    It is a string because released programs read the warnings of a translation as strings.
-    """
-
-    service: str
+    text: str
+    service: str = ""
     """The key of the service whose settings it is about, or "" if it is about the project."""
-    keys: tuple[str, ...]
+    keys: tuple[str, ...] = ()
     """The dotted paths of those settings, such as ``build.ssh``."""
-    variable: str
+    variable: str = ""
     """The variable that is not set, if that is what it says."""
 
-    def __new__(cls, text: str, service: str = "", keys: Sequence[str] = (), variable: str = "") -> Self:
-        warning = super().__new__(cls, text)
-        warning.service = service
-        warning.keys = tuple(keys)
-        warning.variable = variable
-        return warning
-
-    def with_text(self, text: str) -> "ComposeWarning":
-        return ComposeWarning(text, self.service, self.keys, self.variable)
+    def in_file(self, name: str) -> Self:
+        """Return the warning with a file's name before its text."""
+        return replace(self, text=f"{name}: {self.text}")
 
     def is_about(self, key: str) -> bool:
         """Whether it is about a key such as ``build``, or one below that."""

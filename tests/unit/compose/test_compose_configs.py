@@ -61,7 +61,7 @@ class Project:
         plan = plan_project(definition, place, ["a"])
         self.plan = plan
         approve(plan, ["a"], trust, SERVER, self, self.said.append, owners=self.owners)
-        self.warnings = "\n".join(plan.warnings)
+        self.warnings = "\n".join(warning.text for warning in plan.warnings)
         named = [{key: one.name for key, one in kind.items()} for kind in (plan.networks, plan.volumes)]
         body = plan.services["a"].create_body(1, Names(*named, {"b": [{"Id": "b1", "Names": ["/shop-b-1"]}]}))
         parse_create(json.dumps(body).encode(), (1, 45))
@@ -396,7 +396,7 @@ def test_a_port_that_is_written_for_all_addresses_is_said_to_stay_on_loopback(
         (translate_model(model).warnings, True),
         (translate_model(model, is_local=False).warnings, False),
     ):
-        lines = [line for line in warnings if "SEXTANT_COMPOSE_HOST_IPS=1" in line]
+        lines = [one.text for one in warnings if "SEXTANT_COMPOSE_HOST_IPS=1" in one.text]
         assert len(lines) == (1 if named and is_narrowed else 0)
         assert all(named in line and "only on 127.0.0.1" in line for line in lines)
     assert not any("HOST_IPS" in one.reason for one in project.plan.services["a"].dropped)

@@ -27,10 +27,10 @@ class Both:
         definition = load_definition(Choice(directory=str(folder)))
         plan = plan_project(definition, Place("shop", "dev-shop", folder.parent / "data"), ["a"])
         self.fields = plan.services["a"].config | plan.services["a"].host_config
-        self.container_warnings = plan.warnings
+        self.container_warnings = [warning.text for warning in plan.warnings]
         translation = translate_model(definition.model, definition.boundary)
         self.pod = translation.objects[0]["spec"]["template"]["spec"]
-        self.workload_warnings = translation.warnings
+        self.workload_warnings = [warning.text for warning in translation.warnings]
         self.unmet_by_workload = [one.key for one in translation.unmet]
 
 

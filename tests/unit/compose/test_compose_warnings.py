@@ -1,15 +1,12 @@
 """Code chooses among warnings by their fields, whatever words the names in a project happen to contain."""
 
-import copy
-import pickle
-
 import pytest
 
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Place
 from sextant._compose.definition import Choice, load_definition
 from sextant._compose.options import ServiceOptions
-from sextant._project.errors import ComposeWarning, DevError
+from sextant._project.errors import DevError
 
 
 @pytest.fixture
@@ -38,7 +35,9 @@ def test_a_warning_names_its_service_and_keys(define):
         ("a", ("build.isolation",), ""),
         ("builder", ("cpu_count",), ""),
     ]
-    assert [one for one in warnings if one.is_about("build")] == ["compose.yaml: service a: ignoring build.isolation"]
+    assert [one.text for one in warnings if one.is_about("build")] == [
+        "compose.yaml: service a: ignoring build.isolation"
+    ]
     plan = plan_project(definition, Place("shop", "dev-shop", definition.directory / "data"), ["builder"])
     assert [(one.service, one.keys) for one in plan.warnings[2:]] == [(one.service, one.keys) for one in warnings[3:]]
 
@@ -59,12 +58,6 @@ def test_only_an_error_of_variables_suggests_the_sample(define, tmp_path, keys, 
     with pytest.raises(DevError) as raised:
         define(f"a: {{{keys}}}")
     assert (".env.example" in str(raised.value)) == suggests_sample
-
-
-def test_a_copy_of_a_warning_keeps_its_fields():
-    warning = ComposeWarning("text", "a", ["build.ssh"])
-    for other in (copy.deepcopy(warning), pickle.loads(pickle.dumps(warning))):
-        assert (other, other.service, other.keys) == ("text", "a", ("build.ssh",))
 
 
 def test_a_build_context_outside_the_project_is_a_warning_of_the_build(define, tmp_path):

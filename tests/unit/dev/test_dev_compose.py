@@ -78,7 +78,7 @@ async def test_common_keys_are_translated_and_every_other_is_reported(tmp_path, 
         9229,
     ]
     assert named(project, "service/web-port-8001")["spec"]["ports"] == [{"port": 8001, "targetPort": 8000}]
-    assert {warning.removeprefix("compose.yaml: ") for warning in project.contents.compose.warnings} == {
+    assert {warning.removeprefix("compose.yaml: ") for warning in project.warnings} == {
         "service debug is left out: --profile debug adds it",
         "the variable NOBODY is not set and counts as empty",
     }
@@ -113,7 +113,7 @@ async def test_manifests_come_before_a_compose_file_unless_it_is_named(tmp_path)
     assert [source.name for source in project.sources] == ["shop"], "the file builds nothing, so the folder is built"
     project = await read(tmp_path, {"map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"})
     assert len(project.objects) == 1
-    assert "compose.yaml is not deployed, as there are manifests: '-f " in project.contents.compose.warnings[0]
+    assert "compose.yaml is not deployed, as there are manifests: '-f " in project.warnings[0]
     assert len((await read(tmp_path, {}, "compose.yaml", "map.yaml")).objects) == 4
 
 
@@ -121,7 +121,7 @@ async def test_ignored_build_keys_are_reported_beside_manifests(tmp_path):
     build = "{context: ., shm_size: 1g, additional_contexts: {a: .}}"
     files = {"Dockerfile": "", "compose.yaml": f"services: {{web: {{build: {build}, ports: ['80']}}}}"}
     project = await read(tmp_path, files | {"map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"})
-    ignored = [text.partition("web: ignoring ")[2] for text in project.contents.compose.warnings if "ignoring" in text]
+    ignored = [text.partition("web: ignoring ")[2] for text in project.warnings if "ignoring" in text]
     assert ignored == ["build.shm_size"]
 
 

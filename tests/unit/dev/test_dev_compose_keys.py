@@ -31,7 +31,7 @@ class Project:
         model = load_model([self.root / "compose.yaml"], {"TOKEN": "t0ken"}, boundary)
         self.translation = translate_model(model, boundary, is_local=is_local)
         self.objects = copy.deepcopy(self.translation.objects)
-        self.warnings = [text.removeprefix("compose.yaml: ") for text in self.translation.warnings]
+        self.warnings = [one.text.removeprefix("compose.yaml: ") for one in self.translation.warnings]
         self.unmet = list(map(str, self.translation.unmet))
         return self
 

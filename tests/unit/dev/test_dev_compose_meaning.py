@@ -284,7 +284,7 @@ def test_a_secret_has_its_owner_and_mode(tmp_path):
     [volume] = pod["spec"]["volumes"]
     assert volume["secret"]["defaultMode"] == 0o400
     assert pod["metadata"]["annotations"]["sextant.dev/file-owners"] == f"{volume['name']}=1:2"
-    assert "secrets" not in " ".join(options.contents().compose.warnings)
+    assert "secrets" not in " ".join(one.text for one in options.contents().compose.warnings)
 
 
 @pytest.mark.parametrize(("uid", "is_local"), [("postgres", True), ("'70'", False)])

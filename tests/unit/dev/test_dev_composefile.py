@@ -63,7 +63,7 @@ def test_the_model_lists_its_inputs_and_what_it_leaves_out(tmp_path):
     directory = write_project(tmp_path, VALID["variables"])
     model = our_model(directory)
     assert {file.name for file in model.files} == {*VALID["variables"], "absent.env"}
-    assert model.warnings == ["compose.yaml: the variable NOBODY is not set and counts as empty"]
+    assert [one.text for one in model.warnings] == ["compose.yaml: the variable NOBODY is not set and counts as empty"]
     assert model.inactive_services == {"debug": ["debug"]}
     assert (model.variables["TAG"], model.variables["FROM_SHELL"]) == ("15", "shell")
 
@@ -71,14 +71,14 @@ def test_the_model_lists_its_inputs_and_what_it_leaves_out(tmp_path):
 def test_deprecated_extensions_are_reported(tmp_path):
     watch = "{watch: [{path: ., action: sync, target: /app, x-initialSync: true}]}"
     text = f"x-develop: 1\nservices: {{a: {{image: a, x-develop: {{}}}}, b: {{build: ., develop: {watch}}}}}"
-    assert our_model(write_project(tmp_path, {"compose.yaml": text})).warnings == [
+    assert [one.text for one in our_model(write_project(tmp_path, {"compose.yaml": text})).warnings] == [
         "compose.yaml: services.a: ignoring the deprecated key 'x-develop'; write 'develop'",
         "compose.yaml: services.b.develop.watch[0]: ignoring the deprecated key 'x-initialSync'; write 'initial_sync'",
     ]
 
 
 def test_a_shell_operator_in_a_command_is_reported(tmp_path):
-    (warning,) = our_model(write_project(tmp_path, VALID["short syntax"])).warnings
+    (warning,) = (one.text for one in our_model(write_project(tmp_path, VALID["short syntax"])).warnings)
     assert warning.startswith("compose.yaml: services.job.command: as in Compose, no shell runs it, so '&& make test'")
 
 

@@ -34,7 +34,7 @@ def test_manifests_of_a_published_version_yield_to_compose(tmp_path, monkeypatch
     project(tmp_path, {"backend": image, "postgres": "postgres:17"})
     contents = find_contents(tmp_path, "shop", ())
     assert (contents.compose_file, contents.manifest_places) == (tmp_path / "compose.yaml", [])
-    assert contents.compose.warnings[0] == (
+    assert contents.compose.warnings[0].text == (
         f"compose.yaml is deployed, as the manifests run {image!r} and nothing that the project builds: "
         "'-f k8s' uses them instead"
     )
@@ -81,7 +81,7 @@ def test_manifests_that_a_checkout_cannot_render_yield_to_compose(tmp_path, file
         (tmp_path / "k8s" / name).write_text(text)
     contents = find_contents(tmp_path, "shop", ())
     assert (bool(contents.compose_file), bool(contents.manifest_places)) == (bool(missing), not missing)
-    assert missing in contents.compose.warnings[0]
+    assert missing in contents.compose.warnings[0].text
     (tmp_path / "compose.yaml").write_text("services: {db: {image: postgres}}")
     assert find_contents(tmp_path, "shop", ()).manifest_places
 

@@ -84,7 +84,7 @@ def _check_build_keys(session: Session, project: Project) -> None:
     refuse_unmet(one for one in compose.unmet if one.key.startswith("build"))
     for warning in compose.warnings:
         if warning.is_about("build") or warning.variable:
-            session.output.warn(warning)
+            session.output.warn(warning.text)
 
 
 def _base_images(project: Project, options: DevOptions, definition: Definition) -> list[str]:

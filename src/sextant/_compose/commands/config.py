@@ -79,7 +79,7 @@ def config(settings: Settings, options: ConfigOptions) -> None:
     if definition is None:
         raise RefusalError(f"{NO_FILE}\n'sextant dev --print' shows a project that has no Compose file")
     for warning in definition.model.warnings:
-        Output(settings).warn(warning)
+        Output(settings).warn(warning.text)
     if not reading.interpolates:
         text = _as_written(definition.model.document, options, Output(settings))
     elif options.hash:

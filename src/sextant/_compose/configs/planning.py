@@ -53,11 +53,11 @@ def plan_project(definition: Definition, place: Place, services: Iterable[str]) 
     refuse_unmet(one for draft in (*drafts.values(), unused) for one in draft.unmet)
     networks = {key: plan_network(definition, place, key) for key in used}
     own = [
-        ComposeWarning(f"service {key}: {one.reason}", key, [one.key]) for key in plans for one in plans[key].dropped
+        ComposeWarning(f"service {key}: {one.reason}", key, (one.key,)) for key in plans for one in plans[key].dropped
     ]
     if not ports.uses_host_ips():
         own += narrowed_ports_warnings({key: draft.model for key, draft in drafts.items()}, "'up'")
-    named = [warning.with_text(f"{definition.files[0].name}: {warning}") for warning in dict.fromkeys(own)]
+    named = [warning.in_file(definition.files[0].name) for warning in dict.fromkeys(own)]
     return ProjectPlan(definition, place, plans, networks, volumes, [*definition.model.warnings, *named])
 
 

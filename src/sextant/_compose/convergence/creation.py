@@ -83,7 +83,7 @@ class Convergence:
         """The IDs of the new containers, by those of the ones that they replace."""
         self._surplus_ids: set[str] = set()
         self._duplicates: set[tuple[str, int]] = set()
-        """The services and numbers of the replicas that each Compose has made, as 0.4.0 allowed."""
+        """The services and numbers of the replicas of which each Compose has made a container."""
 
     def run(self) -> list[Container]:
         """Return the services' containers."""
@@ -136,7 +136,7 @@ class Convergence:
             self._require_storable(keys)
             approve_services(self._project, self._plan, keys)
             for warning in self._plan.warnings:
-                self._project.output.warn(warning)
+                self._project.output.warn(warning.text)
             self._volumes.check()
         self._images.provide()
 

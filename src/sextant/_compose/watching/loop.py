@@ -82,7 +82,7 @@ class Watcher:
         self._definition = self._project.definition = definition
         for key, service in self.services.items():
             for warning in service.warnings:
-                self._project.output.warn(warning)
+                self._project.output.warn(warning.text)
             if service.is_built and not service.rules:
                 self._project.output.warn(
                     f"service {key}: its files are not watched, as it has no 'develop.watch': 'sextant dev' needs none"

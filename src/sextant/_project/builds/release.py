@@ -75,7 +75,8 @@ class Project:
         )
         repeated = [name for (_, _, name), count in keys.items() if count > 1]
         advice = "is defined more than once, and the last counts: choose the manifests with -f"
-        return [*self.contents.compose.warnings, *(f"{name} {advice}" for name in repeated)]
+        of_compose = [warning.text for warning in self.contents.compose.warnings]
+        return [*of_compose, *(f"{name} {advice}" for name in repeated)]
 
 
 @dataclass(slots=True)

@@ -4,7 +4,7 @@ import errno
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from sextant._project.compose_file import references
@@ -183,7 +183,7 @@ class _Loader:
         for name in sorted(self.unset):
             text = f"{at}: the variable {name} is not set and counts as empty"
             warnings.append(ComposeWarning(text, variable=name))
-        return [warning.with_text(warning.removeprefix(f"{directory}/")) for warning in dict.fromkeys(warnings)]
+        return [replace(one, text=one.text.removeprefix(f"{directory}/")) for one in dict.fromkeys(warnings)]
 
     def variables(self, env_files: Sequence[Path], environment: Mapping[str, str]) -> dict[str, str]:
         """Return ``environment`` over the variables of those ``env_files`` that exist."""

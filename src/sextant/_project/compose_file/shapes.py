@@ -76,7 +76,7 @@ class Location:
         is_in_service = len(names) > 1 and names[0] == "services"
         service = names[1] if is_in_service else ""
         keys = [".".join(names[2:])] if is_in_service and names[2:] else []
-        self.tally.warnings.append(ComposeWarning(f"{self}: {problem}", service, keys))
+        self.tally.warnings.append(ComposeWarning(f"{self}: {problem}", service, tuple(keys)))
 
     def has_variable(self, value: Any) -> bool:
         """Whether a value stays as it is written, as it has a variable that was not filled in."""

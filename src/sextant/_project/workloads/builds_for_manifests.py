@@ -37,7 +37,7 @@ def read_builds(model: Model, boundary: Boundary) -> tuple[list[ComposeBuild], l
                 builds.append(ComposeBuild(source, image, has_bind_mounts, unmet))
             except DevError as error:
                 text = f"the image {service.get('image', name)} has no build in the Compose file: {error}"
-                warnings.append(ComposeWarning(text, name, ["build"]))
+                warnings.append(ComposeWarning(text, name, ("build",)))
     return builds, [*(model.warnings if builds else ()), *warnings]
 
 

@@ -116,7 +116,7 @@ def translate_model(
         result = translator.run()
     except DevError as error:
         raise DevError(f"{file}: {error}") from error
-    own = [warning.with_text(f"{file.name}: {warning}") for warning in dict.fromkeys(result.warnings)]
+    own = [warning.in_file(file.name) for warning in dict.fromkeys(result.warnings)]
     result.warnings = [*model.warnings, *own]
     return result
 
@@ -147,8 +147,9 @@ class _Translator:
         result.shared_claims = {volumes.object_name(definition["name"]) for definition in shared}
         if self._is_local:
             result.objects += network_policies(self._model.document, services)
-            command = "'sextant dev --docker'"
-            result.warnings += narrowed_ports_warnings({key: one.model for key, one in services.items()}, command)
+            result.warnings += narrowed_ports_warnings(
+                {key: one.model for key, one in services.items()}, "'sextant dev --docker'"
+            )
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
         return result
 

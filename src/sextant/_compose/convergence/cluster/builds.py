@@ -38,7 +38,7 @@ async def build_images(session: Session, services: Sequence[str], *, is_forced: 
         release = Release(await read_project(options, target.namespace), {}, {})
         for warning in release.project.contents.compose.warnings:
             if warning.is_about("build"):
-                session.output.warn(warning)
+                session.output.warn(warning.text)
         policy = Building.ALWAYS if is_forced else Building.MISSING
         updates = UpdateRecorder(session.client, options, target.namespace)
         await ServiceBuilder(options, target, cache, policy, session.output.event, updates).build(release, None, ())
