@@ -46,7 +46,9 @@ class ServiceBuilder(ReleaseBuilder):
         updates: UpdateRecorder,
     ) -> None:
         super().__init__(options, target, cache, updates)
-        self._options, self._policy, self._event = options, policy, event
+        self._options = options
+        self._policy = policy
+        self._event = event
         self._definition = options.define()
         self._node = NodeImageStore(target.layout)
         self._services: dict[str, list[str]] = {}
@@ -55,7 +57,8 @@ class ServiceBuilder(ReleaseBuilder):
     async def build(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
         """Build in rounds, since a Dockerfile may start from the image of another service."""
         self._definition = self._options.define()
-        deferred, pending = release.project.contents.compose.deferred, list(release.project.sources)
+        deferred = release.project.contents.compose.deferred
+        pending = list(release.project.sources)
         self._services = {source.name: [] for source in pending}
         for key in self._options.services:
             if (one := deferred.get(resource_name(key))) and one.source:
@@ -84,7 +87,8 @@ class ServiceBuilder(ReleaseBuilder):
 
     async def _reuse(self, source: Source, release: Release) -> bool:
         """Give the release the image of the source's last build, and return whether that may be and is there."""
-        keys, definition = self._services[source.name], self._definition
+        keys = self._services[source.name]
+        definition = self._definition
         is_asked = any(definition.services[key].get("pull_policy") == "build" for key in keys)
         if self._policy is Building.ALWAYS or (is_asked and self._policy is Building.MISSING):
             return False

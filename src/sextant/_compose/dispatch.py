@@ -159,7 +159,8 @@ class _Finder:
             cluster.close()
 
     def _look_up(self) -> None:
-        project, creates = self.project, self._need is Need.CREATE
+        project = self.project
+        creates = self._need is Need.CREATE
         if _find_containers(project, self._services):
             if project.definition and creates:
                 project.definition.require_complete(self._services)

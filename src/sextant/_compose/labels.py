@@ -42,7 +42,8 @@ AUTO_REMOVE = "sextant.dev/auto-remove"
 
 def have_other_settings(live: JSONObject, planned: JSONObject) -> bool:
     """Whether a network or volume was made, by either Compose, from other settings than those of a planned body."""
-    found, wanted = live["Labels"] or {}, planned["Labels"]
+    found = live["Labels"] or {}
+    wanted = planned["Labels"]
     stored = found.get(SETTINGS_HASH) or found.get(CONFIG_HASH)
     return bool(stored) and stored not in (wanted[SETTINGS_HASH], wanted[CONFIG_HASH])
 

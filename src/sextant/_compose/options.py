@@ -56,7 +56,8 @@ def _without_others_inputs(definition: Definition, chosen: Collection[str]) -> D
 
 
 def _has_dockerfile(build: JSONObject) -> bool:
-    context, name = Path(build["context"]), build.get("dockerfile", "")
+    context = Path(build["context"])
+    name = build.get("dockerfile", "")
     return (context / name).exists() or (name == "Dockerfile" and context.is_dir() and bool(find_dockerfile(context)))
 
 

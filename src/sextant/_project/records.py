@@ -144,7 +144,8 @@ def _config_map(project: str) -> str:
 
 
 def _decode(obj: JSONObject) -> Record:
-    metadata, data = obj["metadata"], obj.get("data") or {}
+    metadata = obj["metadata"]
+    data = obj.get("data") or {}
     if data.get("version") != _VERSION:
         raise DevError(
             f"configmap/{metadata['name']} in the namespace {metadata['namespace']} is not a project record of "

@@ -47,8 +47,9 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
         notes.append("any VOLUME and HEALTHCHECK of the built images are left out: name them in the Compose file")
     users = {source.name: workloads.users_of(source.name, objects) for source in project.sources}
     for source in project.sources:
-        for _, container in users[source.name] if registry else ():
-            container["image"] = f"{registry.rstrip('/')}/{source.name}"
+        if registry:
+            for _, container in users[source.name]:
+                container["image"] = f"{registry.rstrip('/')}/{source.name}"
         images = ", ".join(sorted({str(container.get("image")) for _, container in users[source.name]}))
         remedy = "" if registry else "; --registry HOST/PATH names it in your registry"
         notes.append(f"build and push the image {images} from {os.path.relpath(source.directory)}{remedy}")

@@ -19,7 +19,8 @@ from sextant.images.remote.access import user_access
 @contextlib.asynccontextmanager
 async def placed(session: Session, options: DevOptions) -> AsyncIterator[tuple[Target, BuildCache]]:
     """Give the project its namespace and record, and keep the names of all its services reserved."""
-    record, layout = session.record, session.layout
+    record = session.record
+    layout = session.layout
     cache = open_build_cache(layout, user_access(), session.output.build_progress)
     namespace = (record.instead_of or record.namespace) if record else "default"
     target = Target(layout, load([layout.kubeconfig]).client_config(), namespace)

@@ -18,7 +18,9 @@ async def pull_all(session: Session, images: Iterable[str]) -> None:
 
 async def try_pulls(session: Session, images: Iterable[str]) -> dict[str, str]:
     """Pull images side by side, and return the errors by image."""
-    node, access, failures = NodeImageStore(session.layout), user_access(), {}
+    node = NodeImageStore(session.layout)
+    access = user_access()
+    failures = {}
 
     async def pull_one(image: str) -> None:
         session.output.event("Image", image, "Pulling")

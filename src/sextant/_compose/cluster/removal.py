@@ -43,7 +43,8 @@ class Remover:
     """Deletes objects that have a project's label, and returns once they are gone."""
 
     def __init__(self, client: RestClient, project: str, namespace: str) -> None:
-        self._client, self._namespace = client, namespace
+        self._client = client
+        self._namespace = namespace
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project},!{ONE_OFF_LABEL}")
 
     async def own(self, resource: ResourceType) -> list[JSONObject]:

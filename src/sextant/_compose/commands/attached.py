@@ -125,7 +125,8 @@ class AttachedUp:
         return code
 
     def _aborts(self, end: Exit[Container]) -> bool:
-        options, service = self._options, end.container.service
+        options = self._options
+        service = end.container.service
         if service not in self._own:
             return False
         if options.abort_on_container_failure:

@@ -62,7 +62,8 @@ class CopyOptions(RouteOptions):
 
 def cp(settings: Settings, options: CopyOptions) -> None:
     route = options.route()
-    source, destination = route.copy.source, route.copy.destination
+    source = route.copy.source
+    destination = route.copy.destination
     with open_project(settings, [route.owner]) as backend:
         containers = _containers(backend, route.owner, options)
         if options.source == "-" and len(containers) > 1:
@@ -94,7 +95,8 @@ class ExportOptions:
 
 def export(settings: Settings, options: ExportOptions) -> None:
     backend = open_containers(settings, [options.service], "export")
-    container, file = running_container(backend, options.service, options.index), options.output
+    container = running_container(backend, options.service, options.index)
+    file = options.output
     if not file and sys.stdout.isatty():
         raise RefusalError("output option is required when exporting to terminal")
     if file and file.exists() and not file.is_file():

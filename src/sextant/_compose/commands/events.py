@@ -25,7 +25,8 @@ class EventsOptions:
 
 
 def events(settings: Settings, options: EventsOptions) -> None:
-    since, until = parse_time(options.since), parse_time(options.until)
+    since = parse_time(options.since)
+    until = parse_time(options.until)
     backend = open_containers(settings, options.services, "events")
     for event in backend.events(since, until):
         if not options.services or event.service in options.services:

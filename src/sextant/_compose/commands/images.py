@@ -100,7 +100,8 @@ class CommitOptions:
 
 def commit(settings: Settings, options: CommitOptions) -> None:
     backend = open_containers(settings, [options.service], "commit")
-    project, container = backend.project, running_container(backend, options.service, options.index)
+    project = backend.project
+    container = running_container(backend, options.service, options.index)
     if "@" in options.reference:
         raise RefusalError("refusing to create a tag with a digest reference")
     name = _repository_and_tag(options.reference) if options.reference else {}
@@ -127,7 +128,8 @@ def _repository_and_tag(reference: str) -> dict[str, str]:
 def _push(project: Context, built: str, name: str) -> None:
     """Push what this project has ``built``, even if another project has given its own image that name since."""
     project.output.event("", name, "Pushing")
-    engine, target = Engine(project.layout.docker_socket), _repository_and_tag(name)
+    engine = Engine(project.layout.docker_socket)
+    target = _repository_and_tag(name)
     try:
         engine.post(f"/images/{built}/tag", target)
     except EngineError as error:

@@ -26,7 +26,8 @@ class StartOptions:
 
 def start(settings: Settings, options: StartOptions) -> None:
     backend = open_containers(settings, options.services, "start", Need.WAKE)
-    project, existing = backend.project, backend.services()
+    project = backend.project
+    existing = backend.services()
     defined = project.definition.services if project.definition else {}
     names = reachable(graph_of(project, existing, defined), options.services)
     services = [service for service in existing if project.is_chosen(service.name, names)]

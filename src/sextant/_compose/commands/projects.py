@@ -59,13 +59,14 @@ async def _all_projects(session: Session) -> list[_Project]:
     of_engine = await asyncio.to_thread(project_containers, session.layout)
     of_docker_compose = await asyncio.to_thread(docker_compose_projects, session.layout)
     projects = []
-    for record in await list_records(session.client) if session.finds_cluster() else ():
-        session.record = record
-        containers: list[Container] = [*containers_of(await session.all_services()), *await session.one_offs()]
-        containers += [one for one in of_engine if one.place == session.place]
-        containers += of_docker_compose.pop((record.compose_name, next(iter(record.compose_files), "")), [])
-        files = ",".join(record.compose_files) or record.folder
-        projects.append(_Project(record.compose_name or record.name, containers, files))
+    if session.finds_cluster():
+        for record in await list_records(session.client):
+            session.record = record
+            containers: list[Container] = [*containers_of(await session.all_services()), *await session.one_offs()]
+            containers += [one for one in of_engine if one.place == session.place]
+            containers += of_docker_compose.pop((record.compose_name, next(iter(record.compose_files), "")), [])
+            files = ",".join(record.compose_files) or record.folder
+            projects.append(_Project(record.compose_name or record.name, containers, files))
     for (name, _), own in of_docker_compose.items():
         projects.append(_Project(name, own, own[0].labels.get(labels.CONFIG_FILES, "")))
     return projects

@@ -48,7 +48,8 @@ async def _pull(session: Session, options: PullOptions) -> None:
 
 
 async def _is_skipped(session: Session, definition: Definition, key: str, options: PullOptions) -> bool:
-    service, image = definition.services[key], definition.image(key)
+    service = definition.services[key]
+    image = definition.image(key)
     policy = options.policy or service.get("pull_policy")
     if "image" not in service:
         reason = "No image to be pulled"

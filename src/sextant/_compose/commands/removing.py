@@ -46,7 +46,8 @@ def down(settings: Settings, options: DownOptions) -> None:
 
 def take_down(backend: Backend[C], options: DownOptions) -> None:
     project = backend.project
-    removed, left = [], []
+    removed = []
+    left = []
     for service in (*backend.services(), *one_off_services(backend)):
         if _is_removed(project, service, options):
             removed.append(service)

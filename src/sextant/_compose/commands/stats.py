@@ -56,7 +56,8 @@ def stats(settings: Settings, options: StatsOptions) -> None:
 
 
 def _fields(usage: Usage) -> dict[str, str]:
-    memory, share = f"{_UNKNOWN} / {_UNKNOWN}", _UNKNOWN
+    memory = f"{_UNKNOWN} / {_UNKNOWN}"
+    share = _UNKNOWN
     if usage.memory is not None:
         memory = f"{human_size(usage.memory, is_binary=True)} / {human_size(usage.memory_limit, is_binary=True)}"
         share = f"{usage.memory / usage.memory_limit if usage.memory_limit else 0:.2%}"

@@ -58,7 +58,8 @@ def approve(
     from sextant._project.trust.approval import Approver
     from sextant._project.trust.writable_mounts import approve_container
 
-    place, keys = plan.place, [key for key in keys if key in plan.services]
+    place = plan.place
+    keys = [key for key in keys if key in plan.services]
     approver = Approver(trust, plan.definition.directory, f"{server} {place.namespace}", place.data_directory, progress)
     services = [plan.services[key] for key in keys]
     concerns = []
@@ -80,7 +81,8 @@ def approve(
 
 def _is_hindered_by_mount(service: ServicePlan) -> bool:
     """Whether a service asks for capabilities, and may write a folder of the machine."""
-    host_config, folders = service.host_config, service.extension["Mounts"]
+    host_config = service.host_config
+    folders = service.extension["Mounts"]
     binds = (text.split(":") for text in host_config.get("Binds", ()))
     writable = {target for _, target, options in binds if not options.startswith("ro")}
     writable |= {mount["Target"] for mount in host_config.get("Mounts", ()) if not mount.get("ReadOnly")}

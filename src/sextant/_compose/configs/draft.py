@@ -31,7 +31,8 @@ class Draft:
     """Fills a ``plan``. ``other`` returns the finished draft of a service that this one depends on."""
 
     def __init__(self, plan: ServicePlan, other: Callable[[str], "Draft"]) -> None:
-        self.plan, self.other = plan, other
+        self.plan = plan
+        self.other = other
         self.model = translate_service(plan.definition.services.get(plan.key, {}))
         """What the service asks for. Unlike the plan, it does not change."""
         self.config = plan.config = dict(self.model.get("Config", {}))

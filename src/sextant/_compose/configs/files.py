@@ -47,7 +47,8 @@ def plan_files(draft: Draft) -> None:
 def _content(draft: Draft, subject: str, definition: JSONObject) -> bytes:
     if "content" in definition:
         return os.fsencode(definition["content"])
-    variables, name = draft.plan.definition.model.variables, definition["environment"]
+    variables = draft.plan.definition.model.variables
+    name = definition["environment"]
     if name not in variables:
         draft.fail(f'environment variable "{name}" required by {subject} is not set')
     return os.fsencode(variables[name])

@@ -59,7 +59,8 @@ def is_mounted(draft: Draft, target: str) -> bool:
 
 def _add(draft: Draft, mount: JSONObject, source: str = "", **options: JSONObject) -> None:
     """Add a mount. As in Compose, one that needs no ``options`` becomes an entry of ``Binds``."""
-    target, is_read_only = mount["Target"], mount.get("ReadOnly")
+    target = mount["Target"]
+    is_read_only = mount.get("ReadOnly")
     if source and ":" not in source + target and not options:
         words = ["ro" if is_read_only else "rw", mount.get("Relabel")]
         draft.append("Binds", f"{source}:{target}:{','.join(filter(None, words))}")
@@ -96,7 +97,8 @@ def _inherit(draft: Draft, other: Draft) -> None:
     for privilege in other.plan.privileges:
         if privilege.key.startswith(("volumes", "use_api")):
             draft.ask(privilege.key, privilege.value)
-    own, theirs = draft.plan.extension, other.plan.extension
+    own = draft.plan.extension
+    theirs = other.plan.extension
     own["Mounts"] |= {path: mount for path, mount in theirs["Mounts"].items() if not is_mounted(draft, path)}
     own["SocketViews"] += [path for path in theirs["SocketViews"] if not is_mounted(draft, path)]
     draft.unmet += [one for one in other.unmet if one.key == "volumes"]
@@ -125,7 +127,9 @@ def plan_unused_volumes(draft: Draft, used: Collection[str]) -> dict[str, Volume
 
 
 def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
-    place, name, options = draft.plan.place, entry["name"], entry.get("driver_opts", {})
+    place = draft.plan.place
+    name = entry["name"]
+    options = entry.get("driver_opts", {})
     body = {"Name": name, "Labels": entry.get("labels", {})}
     extension = place.extension
     if entry.get("driver", "local") != "local" or (options and options.get("type") != "tmpfs"):
@@ -148,7 +152,9 @@ def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
 
 
 def plan_bind(draft: Draft, mount: JSONObject) -> None:
-    source, target, boundary = Path(mount["Source"]), mount["Target"], draft.boundary
+    source = Path(mount["Source"])
+    target = mount["Target"]
+    boundary = draft.boundary
     if rules.is_replaced_socket(source, boundary):
         engine_socket = rules.allowed_engine_socket(boundary)
         if not engine_socket:
@@ -182,7 +188,8 @@ def plan_bind(draft: Draft, mount: JSONObject) -> None:
 
 def _ask_for_path(draft: Draft, source: Path, *, is_writable: bool) -> None:
     """The project's own folder needs approval if it holds credentials, and under ``--strict`` if it is written."""
-    place, root = draft.plan.place, rules.mount_root(source, draft.boundary)
+    place = draft.plan.place
+    root = rules.mount_root(source, draft.boundary)
     is_project = root == draft.boundary.root
     if not is_project or draft.holds_credentials or (place.is_strict and is_writable):
         draft.ask("volumes", str(root))

@@ -72,7 +72,8 @@ def _plan_restarts(draft: Draft) -> None:
 
 
 def _plan_limits(draft: Draft) -> None:
-    host_config, cpu_count = draft.host_config, os.cpu_count() or 1
+    host_config = draft.host_config
+    cpu_count = os.cpu_count() or 1
     if "NanoCpus" in host_config:  # the engine refuses more, which would limit nothing either
         host_config["NanoCpus"] = min(host_config["NanoCpus"], cpu_count * 10**9)
     wanted = {field: draft.take(f"HostConfig.{field}") for field in _CHECKED_LIMITS}

@@ -17,7 +17,8 @@ _IS_FOLDER = 1 << 31  # Go's ``fs.ModeDir``
 
 
 def copy_in(engine: Engine, container: Container, copy: Copy) -> None:
-    route, source = f"{container.path}/archive", copy.source
+    route = f"{container.path}/archive"
+    source = copy.source
     destination = posixpath.join("/", copy.destination)
     destination = _stat(engine, route, destination).get("linkTarget") or destination
     if source == "-":
@@ -31,7 +32,9 @@ def copy_in(engine: Engine, container: Container, copy: Copy) -> None:
 
 
 def copy_out(engine: Engine, container: Container, copy: Copy) -> None:
-    route, source, destination = f"{container.path}/archive", copy.source, copy.destination
+    route = f"{container.path}/archive"
+    source = copy.source
+    destination = copy.destination
     path = posixpath.normpath(posixpath.join("/", source))
     if copy.follows_link or last_name(source) == ".":
         path = _stat(engine, route, path).get("linkTarget") or path

@@ -21,8 +21,10 @@ class _NotStartedError(RefusalError):
 
 
 def execute(project: Project, container: Container, process: Process) -> int:
-    engine, is_attached = project.engine, not process.is_detached
-    has_stdin, has_terminal = process.has_stdin and is_attached, process.has_terminal and is_attached
+    engine = project.engine
+    is_attached = not process.is_detached
+    has_stdin = process.has_stdin and is_attached
+    has_terminal = process.has_terminal and is_attached
     start = {
         "Detach": process.is_detached,
         "Tty": has_terminal,
@@ -63,7 +65,8 @@ def attach(
 ) -> int:
     engine = project.engine
     config = engine.get(f"{container.path}/json")["Config"]
-    has_stdin, has_terminal = config["OpenStdin"] and has_stdin, config["Tty"]
+    has_stdin = config["OpenStdin"] and has_stdin
+    has_terminal = config["Tty"]
     if has_stdin and has_terminal:
         require_terminal()
     with engine.stream("POST", f"{container.path}/wait", {"condition": "next-exit"}) as end:

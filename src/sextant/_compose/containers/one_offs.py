@@ -61,7 +61,9 @@ def _create(project: Project, convergence: Convergence, request: Run) -> Contain
 
 
 def _run_attached(project: Project, container: Container, request: Run) -> int:
-    engine, has_stdin, has_terminal = project.engine, request.process.has_stdin, request.process.has_terminal
+    engine = project.engine
+    has_stdin = request.process.has_stdin
+    has_terminal = request.process.has_terminal
     try:
         output = terminal.attach_to(engine, container.id, has_stdin=has_stdin)
         ending = engine.stream(

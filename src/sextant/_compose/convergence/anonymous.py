@@ -72,9 +72,10 @@ def _clean(paths: Iterable[str]) -> set[str]:
 
 def _volume(project: Project, claim: str, own_labels: dict[str, str]) -> str:
     """Return the volume of ``claim``, or without one a new volume."""
-    for name, volume in list_volumes(project).items() if claim else ():
-        if claim_of(project, volume) == claim:
-            return name
+    if claim:
+        for name, volume in list_volumes(project).items():
+            if claim_of(project, volume) == claim:
+                return name
     extension = anonymous_extension(project, claim)
     # `volume prune` takes only what the engine has named, and must spare what `dev` may use.
     body = {"Name": os.urandom(32).hex() if claim else "", "Labels": own_labels, "Sextant": extension}

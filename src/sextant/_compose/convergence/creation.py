@@ -163,7 +163,8 @@ class Convergence:
         outdated = [one for one in replicas if is_forced or has_new_parent or self._has_diverged(plan, one)]
         keeps_scale = replicas and self._one_off and creation.no_recreate
         scale = len({one.number for one in replicas}) if keeps_scale else plan.replicas
-        change, numbers = _Change(), set[int]()
+        change = _Change()
+        numbers = set[int]()
         for container in sorted(replicas, key=lambda one: (one in outdated, one.number, one.place is None)):
             if len(numbers) == scale or container.number in numbers:  # an interrupted `up` leaves two
                 change.surplus.append(container)
@@ -295,7 +296,8 @@ class Convergence:
         announce(self._project, [self._plan.services[key] for key in image_ids], image_ids)
 
     def _create_replica(self, service: str, number: int, old: Container | None) -> None:
-        plan, output = self._plan.services[service], self._project.output
+        plan = self._plan.services[service]
+        output = self._project.output
         name = plan.container_name(number)
         output.event("Container", old.name if old else name, "Recreate" if old else "Creating")
         body = self.body(service, number)
@@ -313,7 +315,8 @@ class Convergence:
 
     def _retire(self, changes: dict[str, _Change]) -> bool:
         """Remove what is replaced or surplus, and stop what has to start again. Return whether there was any."""
-        project, seconds = self._project, self._creation.timeout
+        project = self._project
+        seconds = self._creation.timeout
         updated = {key for key, change in changes.items() if change.replaced}
 
         def must_restart(container: Container) -> bool:
@@ -351,10 +354,11 @@ class Convergence:
 
     def _allow_any_port(self) -> None:
         """Pass ``--any-port`` on to the existing containers, which need not be replaced for it."""
-        for container in self._existing if self._project.settings.any_port else ():
-            if container.place and not ports.accepts_any(container.summary):
-                with ignoring(NOT_FOUND):
-                    self._project.engine.post(f"{container.path}/update", {"anyPort": True}, body={})
+        if self._project.settings.any_port:
+            for container in self._existing:
+                if container.place and not ports.accepts_any(container.summary):
+                    with ignoring(NOT_FOUND):
+                        self._project.engine.post(f"{container.path}/update", {"anyPort": True}, body={})
 
     def _settle(self, container: Container, *, is_chosen: bool) -> None:
         """Give a container its final name and its present networks, also if an earlier command was interrupted."""

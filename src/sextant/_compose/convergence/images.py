@@ -63,7 +63,8 @@ class Images:
             build_images(self._project, self._builds, is_forced=self._creation.build or is_outdated)
             self._found.clear()
         self._built = self._builds
-        self._pulls, self._builds = [], []
+        self._pulls = []
+        self._builds = []
 
     def remove_replaced(self) -> None:
         """Remove the earlier builds of the services that ``provide`` has built, unless containers use them."""
@@ -87,8 +88,10 @@ class Images:
 
         Only a container shows that a build of Docker Compose is from this folder. Such a build gets the name.
         """
-        project, reference = self._project, self.references[service]
-        own, named = self._find(reference), self._find(self._definition.image(service))
+        project = self._project
+        reference = self.references[service]
+        own = self._find(reference)
+        named = self._find(self._definition.image(service))
         if own and not named:  # `rmi` has removed Compose's name, and another has kept the image
             return any(one.summary["ImageID"] == own["Id"] for one in project.containers(all=True, one_offs=True))
         if not (named and project.is_build_of_docker_compose(named)) or (own and own["Id"] == named["Id"]):

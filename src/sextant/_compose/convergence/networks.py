@@ -74,7 +74,8 @@ class Networks:
 
     def _try_subnets(self, key: str, freed: Iterable[str]) -> None:
         """Have the engine create and remove a network for what a plan needs beyond the subnets that are ``freed``."""
-        engine, body = self._project.engine, self._plans[key].body
+        engine = self._project.engine
+        body = self._plans[key].body
         for pool in (body.get("IPAM") or {}).get("Config") or ():
             for part in _parts_outside(pool["Subnet"], freed):
                 name = f"{self.names[key]}-trial-{secrets.token_hex(4)}"
@@ -105,7 +106,8 @@ class Networks:
                 _remove_if_unused(self._project, name)
 
     def _has_changed(self, key: str) -> bool:
-        plan, live = self._plans[key], self._live[self.names[key]]
+        plan = self._plans[key]
+        live = self._live[self.names[key]]
         is_own = self._project.owns(live) and not plan.is_external and live["Labels"].get(labels.NETWORK) == key
         lacks_subnet = bool(_subnets(plan.body) - _subnets(live))
         return is_own and (lacks_subnet or labels.have_other_settings(live, plan.body))
@@ -118,8 +120,10 @@ class Networks:
         self._create(key)
 
     def _create(self, key: str) -> None:
-        plan, name = self._plans[key], self.names[key]
-        engine, output = self._project.engine, self._project.output
+        plan = self._plans[key]
+        name = self.names[key]
+        engine = self._project.engine
+        output = self._project.output
         body = plan.body | {"Name": name}
         output.event("Network", plan.name, "Creating")
         with ignoring(CONFLICT):  # another command has just created it

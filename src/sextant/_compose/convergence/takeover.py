@@ -44,7 +44,8 @@ class Takeover:
 
     def _keep_files(self, container: Container) -> None:
         """Set aside what a stopped container has written outside its volumes, if that would outlast its restart."""
-        project, replica = self._project, container.replica
+        project = self._project
+        replica = container.replica
         if not (container.id and replica.container in listed_names(replica.pod, KEEP_FILES)):
             return
         subject = f"the files that {container.name} wrote outside volumes"

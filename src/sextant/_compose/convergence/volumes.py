@@ -40,7 +40,8 @@ class Volumes:
 
     def _is_of_other_folder(self, plan: "VolumePlan") -> bool:
         """Whether Docker Compose has made the volume of that name for a namesake, and the project does not share it."""
-        live, project = self._live[plan.name], self._project
+        live = self._live[plan.name]
+        project = self._project
         is_of_namesake = (live["Labels"] or {}).get(labels.PROJECT) == project.name and not project.owns(live)
         is_of_namesake = is_of_namesake and labels.FOLDER_KEY in live and not plan.is_external
         return is_of_namesake and plan.name not in mounted(project.containers(all=True, one_offs=True))
@@ -100,7 +101,8 @@ class Volumes:
         return keys
 
     def _has_changed(self, key: str) -> bool:
-        plan, live = self._plans[key], self._live[self.names[key]]
+        plan = self._plans[key]
+        live = self._live[self.names[key]]
         is_own = self._project.owns(live) and not (plan.is_external or live.get("Sextant", {}).get("External"))
         return is_own and labels.have_other_settings(live, plan.body)
 
@@ -121,7 +123,8 @@ class Volumes:
     def declare_external(self) -> None:
         """Tell the engine of each volume that has gained or lost ``external``, which decides what may delete it."""
         for key, name in self.names.items():
-            plan, live = self._plans[key], self._live[name]
+            plan = self._plans[key]
+            live = self._live[name]
             is_own = place_of(live) == self._project.place
             if plan.claim and is_own and live["Sextant"]["External"] != plan.is_external:
                 self._project.engine.post("/volumes/create", body=plan.body | {"Name": name})

@@ -136,7 +136,8 @@ class Stream:
         data = b""
         for piece in self.pieces():
             data += piece
-            batch, offset = [], 0
+            batch = []
+            offset = 0
             while (start := offset + _FRAME_HEADER.size) <= len(data):
                 stream, size = _FRAME_HEADER.unpack_from(data, offset)
                 if start + size > len(data):

@@ -57,8 +57,10 @@ class Follower:
         is_shown: Callable[[Container], bool],
         history: Mapping[str, object] | None = None,
     ) -> None:
-        self._project, self._printer = project, printer
-        self._is_watched, self._is_shown = is_watched, is_shown
+        self._project = project
+        self._printer = printer
+        self._is_watched = is_watched
+        self._is_shown = is_shown
         self._history = history
         self._inbox: queue.SimpleQueue[JSONObject | Exception | None] = queue.SimpleQueue()
         self._containers: dict[str, Container] = {}
@@ -83,7 +85,8 @@ class Follower:
         killed: set[str] = set()
         seconds = 0.0
         while event := self._next_event(None if self._unfinished or is_endless else seconds):
-            action, key = event["Action"], event["Actor"]["ID"]
+            action = event["Action"]
+            key = event["Actor"]["ID"]
             if action == "create":
                 self._discover()
             if not (container := self._containers.get(key)):
@@ -134,7 +137,8 @@ class Follower:
             self._follow_log(container, {**(self._history or {}), "tail": None, "since": since})
 
     def _died(self, container: Container, event: JSONObject) -> Exit[Container]:
-        key, state = container.id, self._state(container)
+        key = container.id
+        state = self._state(container)
         self._ended_at[key] = "{}.{:09}".format(*divmod(event["timeNano"], 10**9))
         is_running = state.get("Status") in ("running", "paused")
         copies_later_run = is_running and state["StartedAt"] == self._copied_runs.get(key)

@@ -51,7 +51,9 @@ class ContainerLifecycle:
 
     def _start_before_sharers(self, container: Container) -> None:
         """Stop the replicas that use a container's volumes as a user other than root, and start them again after it."""
-        engine, output, volumes = self.project.engine, self.project.output, mounted([container])
+        engine = self.project.engine
+        output = self.project.output
+        volumes = mounted([container])
         sharers = [one for one in self.project.containers() if one.state == "running" and volumes & mounted([one])]
         users = {one: engine.get(f"{one.path}/json")["Config"]["User"].partition(":")[0] for one in sharers}
         sharers = [one for one in sharers if users[one] not in ("", "0", "root")]

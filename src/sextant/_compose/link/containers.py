@@ -228,10 +228,11 @@ async def _alone(session: Session, container: Container) -> ProjectService:
 
 async def _all_containers(session: Session) -> list[_Found]:
     found = []
-    for record in await list_records(session.client) if session.finds_cluster() else ():
-        session.record = record
-        containers = [*containers_of(await session.all_services()), *await session.one_offs()]
-        found += [_Found(record, container) for container in containers]
+    if session.finds_cluster():
+        for record in await list_records(session.client):
+            session.record = record
+            containers = [*containers_of(await session.all_services()), *await session.one_offs()]
+            found += [_Found(record, container) for container in containers]
     return found
 
 

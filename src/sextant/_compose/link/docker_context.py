@@ -19,7 +19,8 @@ def use_context(host: str) -> str:
     folder = config_folder()
     settings_file = (folder / "config.json").resolve()  # it may be a link into the user's repository of dot files
     meta_file = context_file(folder, NAME)
-    settings, existing = _read(settings_file), _read(meta_file)
+    settings = _read(settings_file)
+    existing = _read(meta_file)
     if existing and not _is_ours(existing, host):
         raise RefusalError(f"Docker already has another context called {NAME}: 'docker context rm {NAME}' removes it")
     endpoints = {"docker": {"Host": host, "SkipTLSVerify": False}}

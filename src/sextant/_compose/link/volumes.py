@@ -127,7 +127,8 @@ async def release_anonymous(session: Session, removed: list[ProjectService], *, 
 
 
 async def _remove(session: Session, volume: _Volume) -> None:
-    client, record = session.client, volume.record
+    client = session.client
+    record = volume.record
     if record is _NO_PROJECT:
         unchanged = {"resourceVersion": volume.obj["metadata"]["resourceVersion"]}
         patch = {"metadata": unchanged, "spec": {"persistentVolumeReclaimPolicy": "Delete"}}
@@ -151,7 +152,8 @@ async def _all_volumes(session: Session) -> list[_Volume]:
     left = filter(_is_left_behind, await list_objects(session, PERSISTENTVOLUMES))
     volumes = [_Volume(_NO_PROJECT, obj, is_used=False) for obj in left]
     for claim in filter(_is_made_by_compose, await list_objects(session, PERSISTENTVOLUMECLAIMS)):
-        project, namespace = meta.labels(claim)[PROJECT_LABEL], meta.namespace(claim)
+        project = meta.labels(claim)[PROJECT_LABEL]
+        namespace = meta.namespace(claim)
         is_used = (namespace, meta.name(claim)) in mounted or await is_lent(session.client, meta.uid(claim))
         volumes.append(_Volume(records.get((project, namespace), Record(project, namespace)), claim, is_used))
     return sorted(volumes, key=lambda volume: volume.name)

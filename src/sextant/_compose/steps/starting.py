@@ -90,7 +90,8 @@ class Starter(Generic[C]):
             raise RefusalError(self._cancellation)
 
     def _start_service(self, wait_seconds: int | None, name: str) -> None:
-        service, output = self.services[name], self._project.output
+        service = self.services[name]
+        output = self._project.output
         self.wait_for(self.graph[name], wait_seconds)
         self._raise_if_cancelled()
         for container in service.containers:

@@ -103,7 +103,8 @@ class Watcher:
 
     async def _next_scan(self) -> dict[str, Snapshot]:
         """Wait until a file has changed or a container lacks edits, and the engine answers."""
-        clock, wake = SystemClock(), asyncio.Event()
+        clock = SystemClock()
+        wake = asyncio.Event()
         with inotify.notifications(wake.set) as watch_folder:
             for folder in {file.parent for files in self._seen.values() for file in files}:
                 watch_folder(folder)
@@ -135,7 +136,8 @@ class Watcher:
 
     def _update(self, scan: dict[str, Snapshot]) -> None:
         changed = {key: changed_files(self._seen[key], files) for key, files in scan.items()}
-        before, self._seen = self._seen, scan
+        before = self._seen
+        self._seen = scan
         due = set()
         for key, service in self.services.items():
             with self._reporting():

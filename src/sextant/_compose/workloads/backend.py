@@ -92,7 +92,8 @@ class WorkloadBackend(WorkloadLifecycle):
     def taking_down(self, services: Sequence[Service[Container]], request: TakeDown) -> Iterator[None]:
         from sextant._compose.workloads.removing import FILES_LEFT, ProjectRemoval, prepare_move, remove_images
 
-        session, has_left_files = self.project, False
+        session = self.project
+        has_left_files = False
         if session.record:
             if session.definition:
                 self.call(prepare_move(session, request))

@@ -31,11 +31,14 @@ async def copy_out(session: Session, container: Container, copy: Copy) -> None:
 
 class _Copier:
     def __init__(self, session: Session, container: Container, copy: Copy) -> None:
-        self._session, self._container, self._copy = session, container, copy
+        self._session = session
+        self._container = container
+        self._copy = copy
 
     async def _run(self, *command: str, stdin: int | None = None, stdout: IO[bytes] | None = None) -> str:
         """Run a command in the container, and return its output unless that goes to ``stdout``."""
-        output, errors = io.BytesIO(), io.BytesIO()
+        output = io.BytesIO()
+        errors = io.BytesIO()
         request = {"cmd": command, "stdin": stdin is not None, "stdout": True, "stderr": True}
         socket = await open_exec(self._session, self._container, request, {"user": "0:0", "cwd": "/"})
         try:

@@ -34,8 +34,11 @@ async def _ports(session: Session, container: Container) -> list[PublishedPort]:
 
 
 async def row_of(session: Session, container: Container, *, is_whole: bool) -> JSONObject:
-    replica, definition, now = container.replica, session.definition, session.client.clock.now()
-    spec, created = replica.pod["spec"]["containers"][0], meta.creation_timestamp(replica.pod) or ""
+    replica = container.replica
+    definition = session.definition
+    now = session.client.clock.now()
+    spec = replica.pod["spec"]["containers"][0]
+    created = meta.creation_timestamp(replica.pod) or ""
     config = await session.runtime.image_config(spec["image"])
     command = _command(spec, config)
     service = definition.services.get(container.service, {}) if definition else {}
@@ -65,7 +68,8 @@ async def publishers_of(session: Session, container: Container, exposed: Sequenc
 
 def _image_name(session: Session, container: Container) -> str:
     """Return the name of a container's image: Compose's if the project has built it."""
-    name, definition = str(container.replica.pod["spec"]["containers"][0]["image"]), session.definition
+    name = str(container.replica.pod["spec"]["containers"][0]["image"])
+    definition = session.definition
     if definition and container.service in definition.services and name.startswith("sextant.local/"):
         return definition.image(container.service)
     return name
@@ -74,7 +78,8 @@ def _image_name(session: Session, container: Container) -> str:
 def _command(spec: JSONObject, config: JSONObject) -> str:
     program, arguments = ([word.replace("$$", "$") for word in spec.get(key, ())] for key in ("command", "args"))
     if not program:
-        program, arguments = config.get("Entrypoint") or [], arguments or config.get("Cmd") or []
+        program = config.get("Entrypoint") or []
+        arguments = arguments or config.get("Cmd") or []
     return " ".join(f"'{word}'" if " " in word else word for word in (*program, *arguments))
 
 

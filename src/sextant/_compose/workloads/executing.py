@@ -37,7 +37,8 @@ async def run_in(
     session: Session, container: Container, request: JSONObject, overrides: JSONObject, *, must_copy_back: bool = False
 ) -> int:
     """Run a CRI ``ExecRequest`` on this process's stdio, and return its exit code."""
-    replica, has_stdin = container.replica, request["stdin"]
+    replica = container.replica
+    has_stdin = request["stdin"]
     kubeconfigs = [session.layout.kubeconfig]
     async with copying_back(session.client, replica.pod, replica.container, kubeconfigs, is_required=must_copy_back):
         try:

@@ -71,7 +71,8 @@ class WorkloadLifecycle:
         async with self._listing:
             if self._listed_at <= earliest:
                 began = clock.monotonic()
-                self._listed, self._listed_at = await self.project.all_services(), began
+                self._listed = await self.project.all_services()
+                self._listed_at = began
         return [service for service in self._listed if names is None or service.name in names]
 
     def _note_change(self) -> None:
@@ -107,7 +108,8 @@ class WorkloadLifecycle:
 
     async def _wait_for_start(self, name: str, raise_if_cancelled: Callable[[], None]) -> ProjectService:
         clock = self.project.clock
-        began, has_warned = clock.monotonic(), False
+        began = clock.monotonic()
+        has_warned = False
         while True:
             service = await self._require(name)
             waited = clock.monotonic() - began

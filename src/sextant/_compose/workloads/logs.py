@@ -75,8 +75,11 @@ class PodFollower:
         is_shown: Callable[[Container], bool],
         history: History,
     ) -> None:
-        self._session, self._printer, self._history = cluster.session, printer, history
-        self._is_watched, self._is_shown = is_watched, is_shown
+        self._session = cluster.session
+        self._printer = printer
+        self._history = history
+        self._is_watched = is_watched
+        self._is_shown = is_shown
         self._feed = Feed[Exit[Container]](cluster)
         self._before = cluster.call(self._containers())
         self._first_runs = {one.id for one in self._before}

@@ -52,7 +52,8 @@ class Removal:
         """Whether some of their files that the user wants are not known to be copied. A warning has said why."""
 
     async def begin(self) -> None:
-        session, names = self._session, {service.name for service in self._services}
+        session = self._session
+        names = {service.name for service in self._services}
         await _fetch_files(session, self._services)
         await self._data.hand_over(lambda writer: writer.name in names)
         await Deployer(session.client, *session.place).adopt_claims()
@@ -81,7 +82,8 @@ class ProjectRemoval(Removal):
 
     async def end(self) -> None:
         await super().end()
-        session, request = self._session, self._request
+        session = self._session
+        request = self._request
         if request.services or await session.all_services() or await session.one_offs():
             await self._salvaged.collect()
         else:
@@ -92,7 +94,8 @@ class ProjectRemoval(Removal):
 
     async def release_volumes(self) -> None:
         """Delete the volumes if that is asked for, and otherwise leave the disposable anonymous ones dangling."""
-        session, anonymous = self._session, anonymous_in_use(self._services)
+        session = self._session
+        anonymous = anonymous_in_use(self._services)
         if self._request.deletes_volumes:
             await _remove_volumes(session, self._request.services, anonymous)
         else:
@@ -165,7 +168,8 @@ async def _remove_volumes(
     *,
     may_remove: Callable[[str, str], bool] = lambda *_: True,
 ) -> None:
-    remover, definition = Remover(session.client, *session.place), session.definition
+    remover = Remover(session.client, *session.place)
+    definition = session.definition
     own = await remover.own(PERSISTENTVOLUMECLAIMS)
     claims = {meta.name(claim): claim for claim in own if meta.annotations(claim).get(EXTERNAL_ANNOTATION) != "true"}
     if definition:

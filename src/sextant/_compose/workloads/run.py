@@ -38,7 +38,8 @@ _IDLE = ("/.sextant/busybox", "sleep", "inf")
 
 def run(cluster: BlockingSession, request: Run, workload: JSONObject) -> int:
     """Run a one-off of a service's live ``workload``, and return its exit code."""
-    session, call = cluster.session, cluster.call
+    session = cluster.session
+    call = cluster.call
     one_off = _describe(session, request)
     template = workload["spec"]["template"]
     has_copy = SOURCES_ANNOTATION + template["spec"]["containers"][0]["name"] in meta.annotations(template)
@@ -63,7 +64,8 @@ def run(cluster: BlockingSession, request: Run, workload: JSONObject) -> int:
 
 async def _relay(session: Session, container_id: str, one_off: OneOff) -> int:
     """Copy input and output until the container ends, and return its exit code."""
-    has_stdin, has_terminal = one_off.has_stdin, bool(one_off.terminal)
+    has_stdin = one_off.has_stdin
+    has_terminal = bool(one_off.terminal)
     streams = stream_fields(has_stdin=has_stdin, has_terminal=has_terminal)
     stream = await session.runtime.stream("Attach", {"containerId": container_id, **streams})
     return await converse(stream, Stdio.own(passes_stdin=has_stdin), is_raw=has_terminal and has_stdin)
@@ -78,7 +80,8 @@ def _forwarding_signals(cluster: BlockingSession, container_id: str) -> contextl
 
 
 def _describe(session: Session, request: Run) -> OneOff:
-    token, process = os.urandom(6).hex(), request.process
+    token = os.urandom(6).hex()
+    process = request.process
     return OneOff(
         request.name or f"{session.name}-{request.service}-run-{token}",
         token,
@@ -140,7 +143,8 @@ def _terminal_size() -> str:
 
 async def _create(session: Session, workload: JSONObject, one_off: OneOff) -> JSONObject:
     """Create the pod on this machine's first node, whose runtime passes its streams on."""
-    client, namespace = session.client, meta.namespace(workload)
+    client = session.client
+    namespace = meta.namespace(workload)
     pod = one_off_pod(workload, one_off)
     if one_off.is_attached and one_off.is_removed:
         pod["metadata"]["annotations"][REMOVED_BY] = str(os.getpid())

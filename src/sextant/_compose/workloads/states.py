@@ -36,7 +36,8 @@ def dependencies_of(workload: JSONObject, service_names: Mapping[str, str]) -> D
 
 def statuses_of(service: ProjectService) -> list[Status]:
     """Return what conditions are judged by. Raise ``DevError`` if a container cannot start."""
-    workload, replicas = service.workload, service.current_replicas
+    workload = service.workload
+    replicas = service.current_replicas
     if not has_started(service):
         return [Status(service.name, State.CREATED, health=Health.STARTING)]
     if workload["kind"] == "Job" and replicas and not condition(workload, "Failed", "True"):
@@ -61,7 +62,8 @@ def _status(replica: Replica) -> Status:
 
 def has_started(service: ProjectService) -> bool:
     """Whether each container that the service should have has run. Raise ``DevError`` if one cannot."""
-    workload, replicas = service.workload, service.current_replicas
+    workload = service.workload
+    replicas = service.current_replicas
     if refused := condition(workload, "ReplicaFailure", "True"):
         raise DevError(f"{service.name} cannot start: {refused.get('message')}")
     for replica in replicas:

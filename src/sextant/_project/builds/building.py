@@ -174,7 +174,8 @@ def check_source(source: Source, boundary: Boundary) -> None:
 
     Links among the files that are copied stay links, and a Dockerfile's builder keeps to its context.
     """
-    directory, dockerfile = boundary.check(source.directory, "the source folder"), _dockerfile_of(source)
+    directory = boundary.check(source.directory, "the source folder")
+    dockerfile = _dockerfile_of(source)
     names = _BUILD_FILES if source.kind is BuildKind.DOCKERFILE else BUILD_INPUTS
     files = [dockerfile, Path(f"{dockerfile}.dockerignore"), *(directory / name for name in names)]
     for folder in source.context_folders:
@@ -383,7 +384,8 @@ def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
 
     The container's user owns them, so that edits can be copied into the running container.
     """
-    tree, ignore = {_APP: Entry(owner=_NOBODY)}, DockerIgnore.load(project.directory)
+    tree = {_APP: Entry(owner=_NOBODY)}
+    ignore = DockerIgnore.load(project.directory)
     for file in (file for file in files if not ignore.excludes(file)):
         relative = file.relative_to(project.directory)
         tree |= {f"{_APP}/{parent}": Entry(owner=_NOBODY) for parent in relative.parents[:-1]}
@@ -418,7 +420,8 @@ async def _with_dependencies(
     if not project.local_requirements() and (image := cache.image(key)):
         return image
     with work_directory(cache.root, prefix=WORK_PREFIX) as name:
-        work, arguments = Path(name), [f"--requirement={project.requirements_file()}"]
+        work = Path(name)
+        arguments = [f"--requirement={project.requirements_file()}"]
         if "requirements" in texts:
             await asyncio.to_thread(lambda: [(work / file).write_text(text) for file, text in texts.items()])
             arguments = [f"--requirement={work}/requirements", f"--constraint={work}/constraints"]

@@ -158,7 +158,8 @@ def _choose(root: Path, places: list[Path], candidates: list[Source], models: _M
 def _why_not_manifests(
     root: Path, files: list[Path], places: list[Path], candidates: list[Source], models: _Models
 ) -> str:
-    model, boundary = models.load(files, root), models.boundary
+    model = models.load(files, root)
+    boundary = models.boundary
     if not (builds := read_builds(model, boundary)[0]) or not all(map(boundary.contains, places)):
         return ""
     for place in places:

@@ -122,7 +122,9 @@ class Instrumenter:
     """Chooses the sources of one project to instrument. What has failed is not tried again in this run."""
 
     def __init__(self, target: Target, client: RestClient, cache: BuildCache, *, is_enabled: bool) -> None:
-        self._target, self._client, self._cache = target, client, cache
+        self._target = target
+        self._client = client
+        self._cache = cache
         self._is_enabled = is_enabled and target.is_local
         self._download_failures: dict[Distribution, str] = {}
         self._failed_sources: set[str] = set()

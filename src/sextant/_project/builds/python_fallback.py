@@ -20,7 +20,8 @@ class PythonFallback:
     """Chooses the sources of one project that fall back. Each image is tried once in a run, so no edit waits for it."""
 
     def __init__(self, options: BuildOptions, cache: BuildCache) -> None:
-        self._options, self._cache = options, cache
+        self._options = options
+        self._cache = cache
         self._obstacles: dict[str, str] = {}
         self._told: set[str] = set()
 

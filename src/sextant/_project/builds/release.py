@@ -136,7 +136,8 @@ async def read_project(options: DevOptions, namespace: str, *, is_local: bool = 
 
 
 async def _read_contents(options: DevOptions, namespace: str, contents: Contents) -> Project:
-    root, boundary = options.directory, options.boundary
+    root = options.directory
+    boundary = options.boundary
     manifests = await render_manifests(contents.manifest_places, options.name, namespace, boundary)
     objects = [manifest.obj for manifest in manifests]
     own = {workloads.describe(obj) for obj in objects}

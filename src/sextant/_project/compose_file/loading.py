@@ -52,7 +52,8 @@ def find_compose_files(directory: Path, environment: Mapping[str, str], boundary
 
     The variable may be set in the folder's ``.env``. Unlike Compose, this does not search the parent folders.
     """
-    variables, dot_env = environment, directory / ".env"
+    variables = environment
+    dot_env = directory / ".env"
     defaults = [directory / name for name in DEFAULT_FILES if _is_present(directory / name, "the Compose file")]
     # Projects without Compose have .env files too, in other dialects and as links to anywhere.
     if dot_env.is_file() and boundary.contains(dot_env) and os.access(dot_env, os.R_OK):
@@ -112,7 +113,8 @@ def load_model(
 
 class _Loader:
     def __init__(self, boundary: Boundary, environment: Mapping[str, str], tally: Tally | None = None) -> None:
-        self._boundary, self._environment = boundary, environment
+        self._boundary = boundary
+        self._environment = environment
         self._home = environment.get("HOME") or str(Path.home())
         self._tally = tally or Tally()
         self._files: dict[Path, None] = {}
@@ -133,7 +135,8 @@ class _Loader:
         profiles: Sequence[str],
         wanted: Collection[str],
     ) -> Model:
-        at, variables = self._location(files[0]), dict(self._environment)
+        at = self._location(files[0])
+        variables = dict(self._environment)
         for file in dot_envs:
             variables = self.variables([file], variables)
         name = variables["COMPOSE_PROJECT_NAME"] = self._project_name(files, variables, default_name or directory.name)
@@ -253,7 +256,8 @@ class _Loader:
             for document in self._documents(file, directory, variables):
                 included: JSONObject = {}
                 for index, entry in enumerate(document.content.pop("include", None) or ()):
-                    entry_at, chain = at / "include" / index, (*includers, file)
+                    entry_at = at / "include" / index
+                    chain = (*includers, file)
                     included = PROJECT.merge(included, self._include(entry, directory, variables, chain, entry_at), at)
                 for name in document.content.get("services") or ():
                     self._service_files.setdefault(name, {})[str(file)] = None
@@ -307,12 +311,16 @@ class _Loader:
         service: JSONObject | None = document.content["services"][name]
         if not service or "extends" not in service:
             return service
-        at, chain = self._location(file) / "services" / name / "extends", (*chain, f"{name} in {file}")
+        at = self._location(file) / "services" / name / "extends"
+        chain = (*chain, f"{name} in {file}")
         _check_chain(chain, at)
         extends = SERVICE.fields["extends"].complete(service["extends"], at)
-        base_name, base_document, base_file = extends.get("service", ""), document, file
+        base_name = extends.get("service", "")
+        base_document = document
+        base_file = file
         if "file" in extends:
-            base_document, base_file = Document(), Path(extends["file"])
+            base_document = Document()
+            base_file = Path(extends["file"])
             self._parse(base_file, at)
             for part in self._documents(base_file, base_file.parent, variables):
                 content = PROJECT.merge(without(base_document.content, part.resets), part.content, at)
@@ -332,18 +340,21 @@ class _Loader:
             service["pull_policy"] = "missing"
         if "scale" in service and "deploy" in service:
             service["deploy"].setdefault("replicas", service["scale"])
-        for hook in service.get("pre_start", ()) if "image" in service else ():
-            hook.setdefault("image", service["image"])
+        if "image" in service:
+            for hook in service.get("pre_start", ()):
+                hook.setdefault("image", service["image"])
         own = {name: value for name, value in service.get("environment", {}).items() if value is not None}
         values: dict[str, str] = {}
-        for entry in service.pop("env_file", ()) if self._tally.reading.reads_env_files else ():
-            file, known = Path(entry["path"]), {**own, **variables}
-            if entry["path"] != os.devnull and (entry["required"] or self._is_readable(file, "the env_file")):
-                self._require(file, "the env_file", at / "env_file")
-                if "format" in entry:
-                    values |= read_raw_env_file(file, values | known, self._boundary)
-                else:
-                    values |= read_env_file(file, known, self.unset, self._boundary, values)
+        if self._tally.reading.reads_env_files:
+            for entry in service.pop("env_file", ()):
+                file = Path(entry["path"])
+                known = {**own, **variables}
+                if entry["path"] != os.devnull and (entry["required"] or self._is_readable(file, "the env_file")):
+                    self._require(file, "the env_file", at / "env_file")
+                    if "format" in entry:
+                        values |= read_raw_env_file(file, values | known, self._boundary)
+                    else:
+                        values |= read_env_file(file, known, self.unset, self._boundary, values)
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):
             self._require(Path(path), "the label_file", at / "label_file")

@@ -30,7 +30,9 @@ def interpolate(text: str, variables: Mapping[str, str], unset: set[str]) -> str
 
     A variable without a value or default counts as empty, and its name is added to ``unset``.
     """
-    pieces, position, length = [], 0, 0
+    pieces = []
+    position = 0
+    length = 0
     while match := _REFERENCE.search(text, position):
         pieces.append(text[position : match.start()])
         position = match.end()
@@ -99,7 +101,9 @@ def read_env_file(
     """
     text = _read(file, boundary)
     values: dict[str, str] = {}
-    known, position, length = {**(earlier or {}), **variables}, 0, 0
+    known = {**(earlier or {}), **variables}
+    position = 0
+    length = 0
     while (skipped := _SKIPPED.match(text, position)) and (position := skipped.end()) < len(text):
         try:
             if not (match := _ASSIGNMENT.match(text, position)):

@@ -59,7 +59,8 @@ class Fields:
         """Return each key that the entry sets although it is ignored or refused, with its value and the reason."""
         found = []
         for key, row in self.table.items():
-            reason, value = row.ignored or row.refused, lookup(self.entry, key)
+            reason = row.ignored or row.refused
+            value = lookup(self.entry, key)
             if reason and value is not None and not holds_anyway(key, value):
                 found.append((key, value, reason))
         return found

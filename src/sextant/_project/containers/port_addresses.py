@@ -29,6 +29,7 @@ def narrowed_ports_warnings(services: Mapping[str, Fields], command: str) -> lis
 
 
 def _as_written(port: Fields) -> str:
-    address, protocol = port.get("HostIp"), port.get("Protocol", "tcp").lower()
+    address = port.get("HostIp")
+    protocol = port.get("Protocol", "tcp").lower()
     host = f"[{address}]" if ":" in address else address
     return f"{host}:{port.get('HostPort', '')}:{port.get('Port')}/{protocol}".removesuffix("/tcp")

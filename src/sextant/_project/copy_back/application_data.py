@@ -106,7 +106,8 @@ class ApplicationData:
             left, gaps = await self._left_files(waits=waits, is_removal=is_removal)
             settled = [await self._settle(holder, waits=waits, is_wanted=is_wanted) for holder, is_wanted in left]
         except FAILURES as error:
-            settled, gaps = [], [one_sentence(error)]
+            settled = []
+            gaps = [one_sentence(error)]
         for gap in gaps:
             self._tell_once(f"warning: the files of ended pods, if any, are not copied, and stay on their node: {gap}")
         return all(settled) and not gaps
@@ -203,7 +204,8 @@ class ApplicationData:
 
     async def resume(self) -> None:
         """Let the containers run that ``hand_over`` has stopped, if they are still there."""
-        stopped, self._stopped = self._stopped, set()
+        stopped = self._stopped
+        self._stopped = set()
         if not stopped:
             return
         try:

@@ -275,7 +275,8 @@ class CopyBack:
         return writes
 
     def _plan(self, item: Item, files: Mapping[str, File]) -> _Write:
-        name, file = item.name, files[item.name]
+        name = item.name
+        file = files[item.name]
         if logs := {log.removeprefix(name): files[log].content for log in item.versions if log != name}:
             file = file._replace(content=databases.recovered(file.content, logs))
         digest = _digest(file.content)
@@ -340,7 +341,8 @@ def batches(items: Sequence[Item]) -> Iterator[list[Item]]:
     for item in items:
         if batch and (size + item.size > _BATCH_BYTES or len(batch) == _BATCH_FILES):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(item)
         size += item.size
     if batch:

@@ -55,7 +55,8 @@ class Folder:
 
     def name_beside(self, name: str, shared: Mapping[str, str]) -> tuple[str, Present]:
         """Return a name for the container's version of a file: a free one, or one that holds its earlier version."""
-        candidate, number = with_suffix(name, CONFLICT_SUFFIX), 1
+        candidate = with_suffix(name, CONFLICT_SUFFIX)
+        number = 1
         while True:
             present = self.look(candidate)
             if not present.is_executable and present.digest in ("", shared.get(candidate)):

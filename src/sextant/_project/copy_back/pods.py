@@ -46,7 +46,8 @@ async def run_command(
         socket = await client.websocket(path, query, subprotocols=[V5])
     except UpgradeRefusedError as error:
         raise DevError(f"the container cannot be reached: {error}") from error
-    output, complaint = bytearray(), bytearray()
+    output = bytearray()
+    complaint = bytearray()
 
     def collect(channel: int, content: bytes) -> None:
         if channel == STDOUT:
@@ -95,7 +96,8 @@ async def succeeds_in_image(client: RestClient, pod: JSONObject, container: JSON
 
     """
     async with _created(client, _reader(pod, container, command)) as probe:
-        name, namespace = meta.name(probe), meta.namespace(probe)
+        name = meta.name(probe)
+        namespace = meta.namespace(probe)
         patience = Patience(client.clock, _PROBE_SECONDS)
         while not (end := _termination_of(await client.get(PODS, name, namespace))):
             await patience.sleep_or_raise(DevError(f"the pod {name}, which examines its image, has not run"))
@@ -113,7 +115,8 @@ def _termination_of(pod: JSONObject) -> JSONObject:
 @contextlib.asynccontextmanager
 async def _running(client: RestClient, wanted: JSONObject) -> AsyncIterator[JSONObject]:
     async with _created(client, wanted) as reader:
-        name, namespace = meta.name(reader), meta.namespace(reader)
+        name = meta.name(reader)
+        namespace = meta.namespace(reader)
         patience = Patience(client.clock, _START_SECONDS)
         while replica_of(await client.get(PODS, name, namespace), name).state is State.CREATED:
             await patience.sleep_or_raise(DevError(f"the pod {name}, which reads them, has not started"))

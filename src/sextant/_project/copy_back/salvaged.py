@@ -93,12 +93,13 @@ class SalvagedFiles:
 
     def request(self, objects: Iterable[JSONObject], folders: Mapping[str, Path]) -> None:
         """Ask for the files of the containers whose image runs a copy of one of ``folders``."""
-        for writer, place in self._places(objects) if copy_scope() != "none" else ():
-            if folder := folders.get(writer.container.get("image", "")):
-                mounts = [str(mount.relative_to(APP)) for mount in writer.mounts() if mount.is_relative_to(APP)]
-                request = _Request(_PATHS, _SYNC_STATE, self._project, os.fsencode(folder), mounts)
-                place.mkdir(exist_ok=True)
-                write_atomic(place / REQUEST, msgspec.json.encode(request))
+        if copy_scope() != "none":
+            for writer, place in self._places(objects):
+                if folder := folders.get(writer.container.get("image", "")):
+                    mounts = [str(mount.relative_to(APP)) for mount in writer.mounts() if mount.is_relative_to(APP)]
+                    request = _Request(_PATHS, _SYNC_STATE, self._project, os.fsencode(folder), mounts)
+                    place.mkdir(exist_ok=True)
+                    write_atomic(place / REQUEST, msgspec.json.encode(request))
 
     def covers(self, writer: Writer) -> bool:
         """Whether a container's node is of this machine, and has a request for its files."""
@@ -180,11 +181,14 @@ class SalvagedFiles:
 
     async def _pods(self) -> list[JSONObject]:
         name, home = self._project
-        for namespace in ("", home) if self.stores else ():
-            with suppress_status(HTTPStatus.FORBIDDEN):  # deploying takes no rights to other namespaces
-                found = await self._client.list(PODS, namespace, selection=Selection(labels=f"{PROJECT_LABEL}={name}"))
-                pods = (pod | {"apiVersion": "v1", "kind": "Pod"} for pod in found["items"] or ())
-                return [pod for pod in pods if meta.namespace(pod) == home or _has_image_of(pod, home)]
+        if self.stores:
+            for namespace in ("", home):
+                with suppress_status(HTTPStatus.FORBIDDEN):  # deploying takes no rights to other namespaces
+                    found = await self._client.list(
+                        PODS, namespace, selection=Selection(labels=f"{PROJECT_LABEL}={name}")
+                    )
+                    pods = (pod | {"apiVersion": "v1", "kind": "Pod"} for pod in found["items"] or ())
+                    return [pod for pod in pods if meta.namespace(pod) == home or _has_image_of(pod, home)]
         return []
 
     def _is_requested(self, pod: JSONObject) -> bool:

@@ -109,11 +109,12 @@ def writers_of(service: ProjectService) -> Iterator[Writer]:
     for pod in (replica.pod for replica in service.replicas if replica.state is not State.REMOVING):
         status = pod.get("status") or {}
         runs = {one["name"]: one for one in status.get("containerStatuses") or () if one.get("containerID")}
-        for container in pod["spec"]["containers"] if status.get("phase") != "Failed" else ():
-            if run := runs.get(container["name"]):
-                writer = Writer(service.name, pod, container, "running" in run["state"], service)
-                if writer.is_copied:
-                    yield writer
+        if status.get("phase") != "Failed":
+            for container in pod["spec"]["containers"]:
+                if run := runs.get(container["name"]):
+                    writer = Writer(service.name, pod, container, "running" in run["state"], service)
+                    if writer.is_copied:
+                        yield writer
 
 
 def ended_writers_of(pod: JSONObject) -> list[Writer]:

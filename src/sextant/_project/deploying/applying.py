@@ -71,8 +71,10 @@ class Deployer:
         report: Callable[[str], None] = logger.debug,
     ) -> None:
         self._client, self.discovery = client, Discovery(client)
-        self._project, self._namespace = project, namespace
-        self._owner, self._report = Owner(project, namespace), report
+        self._project = project
+        self._namespace = namespace
+        self._owner = Owner(project, namespace)
+        self._report = report
         self.ownership = Ownership(client, self.discovery, self._owner, trust or Trust())
         self._applier = Applier(client, self.discovery, FIELD_MANAGER)
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
@@ -114,7 +116,8 @@ class Deployer:
 
     async def _unready_pods(self, resource: ResourceType, obj: JSONObject) -> list[JSONObject]:
         """Return the unready pods of the live version of a workload."""
-        name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+        name = obj["metadata"]["name"]
+        namespace = obj["metadata"].get("namespace", "")
         is_workload = resource.kind in SERVERS or resource in RUNS_ONCE
         if not is_workload or not (live := await find(self._client, resource, name, namespace)):
             return []
@@ -129,7 +132,8 @@ class Deployer:
     ) -> None:
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
-        name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+        name = obj["metadata"]["name"]
+        namespace = obj["metadata"].get("namespace", "")
         before = await find(self._client, resource, name, namespace)
         standing = await self.ownership.admit(resource, obj, before) if before else Standing.OWN
         if before and standing is not Standing.OWN:

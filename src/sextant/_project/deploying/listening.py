@@ -32,7 +32,8 @@ async def with_protocol(endpoint: Endpoint, clock: Clock) -> Endpoint:
     if not endpoint.uses_tls and _may_require_tls(answer):
         with_tls = replace(endpoint, uses_tls=True)
         if tls_answer := await _ask(with_tls, clock):
-            endpoint, answer = with_tls, tls_answer
+            endpoint = with_tls
+            answer = tls_answer
     if not answer:  # a pod that a rollout has just replaced hangs up, or is silent
         answer = await _ask(endpoint, clock)
     if not answer or not answer.startswith(_HTTP_PREFIX):
@@ -42,7 +43,8 @@ async def with_protocol(endpoint: Endpoint, clock: Clock) -> Endpoint:
         by_address = replace(endpoint, host=LOOPBACK)
         other = await _ask(by_address, clock) or b""
         if other.startswith(_HTTP_PREFIX) and other[-3:] != status:
-            endpoint, status = by_address, other[-3:]
+            endpoint = by_address
+            status = other[-3:]
     return replace(endpoint, protocol=Protocol.HTTP, gateway_status=int(status) if status in _GATEWAY_STATUSES else 0)
 
 
@@ -77,7 +79,8 @@ async def _ask(endpoint: Endpoint, clock: Clock) -> bytes | None:
 
 async def with_upstream(endpoint: Endpoint, clock: Clock, progress: Callable[[str], None], seconds: float) -> Endpoint:
     """Like ``with_protocol``, but wait up to ``seconds`` for a proxy's upstream, which may have no port to probe."""
-    deadline, asked = clock.monotonic() + seconds, await with_protocol(endpoint, clock)
+    deadline = clock.monotonic() + seconds
+    asked = await with_protocol(endpoint, clock)
     if asked.gateway_status and seconds:
         progress(f"waiting for the server behind {endpoint.name}")
     while asked.gateway_status and clock.monotonic() < deadline:

@@ -31,7 +31,9 @@ class LogFollower:
     """Streams containers' logs, prefixing each line with the pod's name. Its tasks run in the task group ``group``."""
 
     def __init__(self, client: RestClient, group: asyncio.TaskGroup, output: Callable[[str], None]) -> None:
-        self._client, self._group, self._output = client, group, output
+        self._client = client
+        self._group = group
+        self._output = output
         self._followed: set[str] = set()
 
     def follow(self, pods: list[JSONObject]) -> None:
@@ -43,7 +45,8 @@ class LogFollower:
                     self._group.create_task(self._copy(pod, status))
 
     async def _copy(self, pod: JSONObject, status: JSONObject) -> None:
-        name, container = pod["metadata"]["name"], status["name"]
+        name = pod["metadata"]["name"]
+        container = status["name"]
         prefix = f"[{name}]" if len(pod["spec"]["containers"]) == 1 else f"[{name} {container}]"
         query = [("container", container), ("follow", "true"), ("tailLines", str(_EARLIER_LINES))]
 

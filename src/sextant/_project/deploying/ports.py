@@ -120,7 +120,8 @@ class LocalPorts:
         for obj in live_services:
             with contextlib.suppress(ValueError):  # the node publishes nothing for a malformed annotation
                 self._holders |= dict.fromkeys(local_ports(obj).values(), obj)
-        self._project, self._reserved = project, reserved
+        self._project = project
+        self._reserved = reserved
         self._given: set[int] = set()
         self._borrowers: set[tuple[str, str]] = set()
         self._udp_holders: dict[int, JSONObject] = {
@@ -338,7 +339,8 @@ def expose(
     ports.inherit(objects)
     _expose_udp(objects, ports)
     _choose_borrowers(objects, ports)
-    balancers, endpoints = [], []
+    balancers = []
+    endpoints = []
     for obj in filter(_is_load_balancer, objects):
         for port in _published_ports(obj):
             if name := (obj["metadata"].get("annotations") or {}).get(PUBLISHES_ANNOTATION):

@@ -17,7 +17,9 @@ class LoginPulls:
     """Has the local node pull images for which the user has a login, so that the cluster need not store that login."""
 
     def __init__(self, node: NodeImageStore, access: Access, progress: Progress) -> None:
-        self._node, self._access, self._progress = node, access, progress
+        self._node = node
+        self._access = access
+        self._progress = progress
         self._is_pulled: dict[str, bool] = {}
 
     async def prepare(self, objects: Sequence[JSONObject], built: Sequence[str]) -> None:

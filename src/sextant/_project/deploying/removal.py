@@ -197,7 +197,8 @@ class Remover:
 
     async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> Reason | None:
         """Ask for the deletion of an object, or return why it has to stay."""
-        name, uid = one.metadata["name"], one.metadata["uid"]
+        name = one.metadata["name"]
+        uid = one.metadata["uid"]
         if one.has_keep_policy:
             return _HAS_KEEP_POLICY
         if cause := self._use_by_others(one):

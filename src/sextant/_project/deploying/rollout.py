@@ -60,7 +60,9 @@ class Rollout:
         self._causes = {} if causes is None else causes
         self._mismatches: dict[str, tuple[object, float]] = {}
         """By workload that listens elsewhere than expected, its sockets and log, and since when they are the same."""
-        self._client, self._progress, self._failures = client, progress, failures
+        self._client = client
+        self._progress = progress
+        self._failures = failures
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
         self._workloads: list[Applied] = []
         self._stages: dict[str, Stage] = {}
@@ -121,13 +123,15 @@ class Rollout:
                         self._progress(f"waiting for {name}: {text}")
                 await self._judge_ports(problems)
             await clock.sleep(_POLL_SECONDS)
-        for name, awaited in queue.blocked(self._stages).items() if queue else ():
-            self._fail(name, f"{name} was not started, as it depends on {', '.join(awaited)}", Cause.NOT_RUN)
+        if queue:
+            for name, awaited in queue.blocked(self._stages).items():
+                self._fail(name, f"{name} was not started, as it depends on {', '.join(awaited)}", Cause.NOT_RUN)
 
     async def watch(self, seconds: float, timeout_seconds: float) -> None:
         """Keep looking at ready workloads for ``seconds``, and treat one that crashes as ``wait`` does."""
         clock = self._client.clock
-        deadline, failed = clock.monotonic() + seconds, len(self._failures or ())
+        deadline = clock.monotonic() + seconds
+        failed = len(self._failures or ())
         await self.wait(timeout_seconds)
         while clock.monotonic() < deadline and len(self._failures or ()) == failed:
             await clock.sleep(5 * _POLL_SECONDS)
@@ -148,7 +152,8 @@ class Rollout:
         """Start the workloads that are stopped or, if they are generated, scaled to 0. Applying them does neither."""
         while self._unchecked:
             change = self._unchecked.pop()
-            obj, before = change.obj, change.before or {}
+            obj = change.obj
+            before = change.before or {}
             if obj["kind"] == "Job" or describe(obj) in (self._failures or ()):
                 continue
             pods = await self.pods_of(obj) if revision_of(before) == revision_of(obj) else []
@@ -190,7 +195,9 @@ class Rollout:
 
     async def _judge_ports(self, problems: dict[str, Problem]) -> None:
         """Fail the workloads that have come to rest on another port, unhealthy or crashed, unless one is starting."""
-        now, earlier, self._mismatches = self._client.clock.monotonic(), self._mismatches, {}
+        now = self._client.clock.monotonic()
+        earlier = self._mismatches
+        self._mismatches = {}
         for name, problem in problems.items():
             addresses, mismatch = await _listening(problem)
             container = _container(problem)
@@ -206,10 +213,11 @@ class Rollout:
                 self._mismatches[name] = (
                     earlier[name] if name in earlier and earlier[name][0] == state else (state, now)
                 )
-        for name, (_, since) in self._mismatches.items() if self._mismatches.keys() == problems.keys() else ():
-            if now - since >= _MISMATCH_SECONDS:
-                cause = await self._cause(name, problems[name])
-                self._fail(name, f"{name} failed: {await self._explain(problems[name])}", cause)
+        if self._mismatches.keys() == problems.keys():
+            for name, (_, since) in self._mismatches.items():
+                if now - since >= _MISMATCH_SECONDS:
+                    cause = await self._cause(name, problems[name])
+                    self._fail(name, f"{name} failed: {await self._explain(problems[name])}", cause)
 
     async def _cause(self, name: str, problem: Problem) -> Cause | None:
         if (await _listening(problem))[1]:
@@ -250,7 +258,8 @@ class Rollout:
 
     async def _problems(self) -> dict[str, Problem]:
         """Return the problems of the workloads that have not failed, and note the stage of each."""
-        problems, ready = {}, {}
+        problems = {}
+        ready = {}
         for change in self._workloads:
             if (name := describe(change.obj)) in (self._failures or ()) or name in self.given_up:
                 continue
@@ -274,7 +283,8 @@ class Rollout:
             return _in_dockers_terms(problem)
         for pod in pods:
             for status in pod["status"].get("containerStatuses") or ():
-                name, last_run = status["name"], (status.get("lastState") or {}).get("terminated") or {}
+                name = status["name"]
+                last_run = (status.get("lastState") or {}).get("terminated") or {}
                 text = f"container {name} was restarted after it exited with code {last_run.get('exitCode')}"
                 problem = Problem(text, pod, name)
                 if 0 < requested_run(pod, name) == status.get("restartCount"):  # a user has started this run
@@ -285,7 +295,8 @@ class Rollout:
 
     def _outlasts(self, pod: JSONObject, status: JSONObject, last_run: JSONObject) -> bool:
         """Whether a container has run for clearly longer than its ``last_run``, or that was no short one."""
-        clock, running = self._client.clock, (status.get("state") or {}).get("running")
+        clock = self._client.clock
+        running = (status.get("state") or {}).get("running")
         lasted = _seconds(last_run.get("finishedAt")) - _seconds(last_run.get("startedAt"))
         if not running or lasted > _CRASH_LOOP_SECONDS:
             return True

@@ -81,7 +81,8 @@ async def _is_mounted(client: RestClient, claim: JSONObject) -> bool:
 
 
 async def _bound(client: RestClient, claim: JSONObject, node: str) -> JSONObject:
-    name, namespace = meta.name(claim), meta.namespace(claim)
+    name = meta.name(claim)
+    namespace = meta.namespace(claim)
     if claim["metadata"].get("deletionTimestamp"):
         raise DevError(f'external volume "{name}" is being deleted in the namespace {namespace}')
     if not claim["spec"].get("volumeName"):

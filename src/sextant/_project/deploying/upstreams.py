@@ -23,11 +23,14 @@ async def explain_missing_upstream(
     lines = [f"{answer}: {verdict} no answer from the server behind it{observed}"]
     called = dict(_ADDRESS.findall(observed.partition("\n")[2]))
     others = {one.name: one for one in applied if pod_template(one.obj) and one.name != endpoint.name}
-    for name, change in others.items() if called else ():
-        selection = (one for one in applied if one.resource == SERVICES and one.name == name)
-        services = [await client.get(SERVICES, name, one.namespace) for one in selection]
-        hosts = [name, *(service["spec"].get("clusterIP") for service in services)]
-        hosts += [(pod.get("status") or {}).get("podIP") for pod in await rollout.pods_of(change.obj)]
-        if port := next((called[host] for host in hosts if host in called), ""):
-            lines.append(f"the log of {endpoint.name} names the upstream {name}:{port}{await rollout.observe(name)}")
+    if called:
+        for name, change in others.items():
+            selection = (one for one in applied if one.resource == SERVICES and one.name == name)
+            services = [await client.get(SERVICES, name, one.namespace) for one in selection]
+            hosts = [name, *(service["spec"].get("clusterIP") for service in services)]
+            hosts += [(pod.get("status") or {}).get("podIP") for pod in await rollout.pods_of(change.obj)]
+            if port := next((called[host] for host in hosts if host in called), ""):
+                lines.append(
+                    f"the log of {endpoint.name} names the upstream {name}:{port}{await rollout.observe(name)}"
+                )
     return "\n".join(lines)

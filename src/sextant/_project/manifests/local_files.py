@@ -38,7 +38,8 @@ def read_local_files(source: Source, boundary: Boundary) -> dict[str, bytes]:
         DevError: one is unreadable or a link out of ``boundary``, or they are too large for a Secret.
 
     """
-    files, room = {}, _MAX_SECRET_BYTES
+    files = {}
+    room = _MAX_SECRET_BYTES
     for name in local_file_names(source):
         path = boundary.check(source.directory / name, "the file")
         try:
@@ -63,7 +64,8 @@ def mount_local_files(
     keys = {name: f"file-{index}" for index, name in enumerate(files)}
     data = {keys[name]: base64.b64encode(content).decode() for name, content in files.items()}
     folder = APP_LINK if kind is BuildKind.PYTHON else APP
-    secret_name, paths = f"{source}-local-files", {name: PurePosixPath(folder, name) for name in files}
+    secret_name = f"{source}-local-files"
+    paths = {name: PurePosixPath(folder, name) for name in files}
     for obj, container in workloads.users_of(source, objects):
         own = container.get("volumeMounts") or []
         covered = [posixpath.join("/", str(mount.get("mountPath"))) for mount in own]

@@ -55,7 +55,8 @@ async def possibly_external(
         external = contents.compose.external_claims
         unmarked -= _made_by(contents.compose.objects, unmarked)
         if unmarked:
-            places, namespace = contents.manifest_places, claims[0]["namespace"]
+            places = contents.manifest_places
+            namespace = claims[0]["namespace"]
             manifests = await render_manifests(places, options.name, namespace, options.boundary)
             unmarked -= _made_by([manifest.obj for manifest in manifests], unmarked)
     except (SextantError, OSError) as error:
@@ -101,7 +102,8 @@ async def share_client_volumes(client: RestClient, project: "Project", namespace
     lasting = (claim for claim in claims if not meta.deletion_timestamp(claim))
     made = {client_volume(claim): claim for claim in lasting if client_volume(claim)}
     for obj in wanted:
-        name, volume = meta.name(obj), annotation(obj, VOLUME_ANNOTATION)
+        name = meta.name(obj)
+        volume = annotation(obj, VOLUME_ANNOTATION)
         if name in near and await remove_if_stale(client, near[name], claims):
             del near[name]
         original = original_of(near[name], claims) if name in near else made.get(volume)

@@ -60,7 +60,8 @@ class Placer:
     ) -> None:
         self._is_running = is_running
         self._client, self._options, self._discovery = client, options, Discovery(client)
-        self._namespace, self._is_fixed = namespace, is_fixed
+        self._namespace = namespace
+        self._is_fixed = is_fixed
         self._folder = path_text(options.directory)
 
     async def locate(self, *, deletes_volumes: bool = False) -> str | None:
@@ -90,7 +91,8 @@ class Placer:
             DevError: its names are taken, and it cannot go elsewhere.
 
         """
-        records, name = await list_records(self._client), self._options.name
+        records = await list_records(self._client)
+        name = self._options.name
         project, objects = await self._read(self._namespace)
         namesakes = self._namesakes(records)
         own = self._own(namesakes) or _before_move(namesakes, project, objects)
@@ -165,7 +167,8 @@ class Placer:
 
     async def _read(self, namespace: str) -> tuple[Project, dict[str, ResourceType | None]]:
         """Read the project, and the names that it may use in ``namespace``, each with its type if that is served."""
-        project, mapper = await read_project(self._options, namespace), await self._discovery.mapper()
+        project = await read_project(self._options, namespace)
+        mapper = await self._discovery.mapper()
         objects = [obj for obj in project.objects if (meta.namespace(obj) or namespace) == namespace]
         for source in project.sources:
             objects.append(workloads.service(f"{source.name}-localhost", {}, 1, 1))
@@ -280,7 +283,8 @@ async def settle(
 
 def _before_move(namesakes: Sequence[Record], project: Project, object_names: Collection[str]) -> Record | None:
     """Return the record that a project had before its folder was moved: a like one, whose folder has gone."""
-    names, compose_name = frozenset(object_names), project.contents.compose.name
+    names = frozenset(object_names)
+    compose_name = project.contents.compose.name
     orphans = [record for record in namesakes if is_gone(record.folder)]
     for record in orphans:
         if names and names == record.object_names:

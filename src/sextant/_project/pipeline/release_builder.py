@@ -107,7 +107,8 @@ class ReleaseBuilder:
             self._may_install = False
         with explain_full_disk(self.target.layout):
             release.project = await self._fallback.apply(release.project)
-        sources, artifacts = release.project.sources, {}
+        sources = release.project.sources
+        artifacts = {}
         self._supervised = {one.name for one in sources if release.project.is_supervised(one, self.options)}
         groups: dict[object, list[Source]] = {}
         for source in sources:

@@ -100,7 +100,8 @@ class Boundary:
 
     def check_links(self, paths: Iterable[Path]) -> None:
         """Check those of ``paths`` that are symbolic links, and the links in the folders that they lead to."""
-        pending, seen = list(paths), set()
+        pending = list(paths)
+        seen = set()
         while pending:
             path = pending.pop()
             if path.is_symlink() and self.check(path, "the link").is_dir() and (real := _real(path)) not in seen:

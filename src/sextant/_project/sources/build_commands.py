@@ -103,7 +103,8 @@ def _scripts(file: Path, text: str) -> list[str]:
 
 def _invocations(script: str, root: Path) -> Iterator[tuple[Path, str]]:
     """Yield the working directory and the arguments of each build command."""
-    folder, is_cloned = root, False
+    folder = root
+    is_cloned = False
     for command in (command for line in script.splitlines() for command in _SEPARATOR.split(line)):
         if len(command) > _MAX_COMMAND_LENGTH or "\0" in command:
             continue
@@ -120,7 +121,9 @@ def _invocations(script: str, root: Path) -> Iterator[tuple[Path, str]]:
 
 def _split_options(arguments: str) -> tuple[list[tuple[str, str]], list[str]]:
     """Return a command's options with their values, and its operands."""
-    words, options, operands = iter(shlex.split(arguments, comments=True)), [], []
+    words = iter(shlex.split(arguments, comments=True))
+    options = []
+    operands = []
     for word in words:
         name, equals, value = word.partition("=")
         if not word.startswith("-"):
@@ -146,7 +149,8 @@ def _parse(file: Path, folder: Path, arguments: str, boundary: Boundary) -> Buil
     except OSError:  # not a path
         return None
     build: JSONObject = {"context": str(context.resolve()), "dockerfile": str(dockerfile.resolve()), "args": {}}
-    images, ignored = set(), []
+    images = set()
+    ignored = []
     for name, value in options:
         key, equals, argument = value.partition("=")
         if name == "--tag":

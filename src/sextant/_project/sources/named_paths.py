@@ -29,9 +29,10 @@ def check_recipe(recipe: Recipe, directory: Path, boundary: Boundary) -> None:
         boundary.check(directory / copy.source, "the recipe's source")
     if recipe.base_is_archive:
         boundary.check_links(_below(boundary.check(directory / recipe.base, "the recipe's base")))
-    for program in recipe.host.programs if recipe.host else ():
-        if "/" in program:
-            boundary.check(Path(program).absolute(), "the recipe's program")
+    if recipe.host:
+        for program in recipe.host.programs:
+            if "/" in program:
+                boundary.check(Path(program).absolute(), "the recipe's program")
     if not recipe.project:
         return
     project = boundary.check(directory / recipe.project.partition("[")[0], "the recipe's project")

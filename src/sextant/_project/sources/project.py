@@ -106,7 +106,8 @@ def select_sources(sources: list[Source], root: Path, named_images: Collection[s
     """
     sources = [source for source in sources if source.name in named_images or not _is_stray_page(source, named_images)]
     if own := [source for source in sources if source.directory == root]:
-        is_generated, names = is_guessed(own[0]), {source.name for source in own}
+        is_generated = is_guessed(own[0])
+        names = {source.name for source in own}
         others = [source for source in sources if source.name not in names]
         sources = own + [
             one for one in others if one.name in named_images or (is_generated and _stands_alone(one, root))

@@ -132,7 +132,8 @@ def _setup_py(file: Path, boundary: Boundary) -> dict[str, Any]:
     for call in ast.walk(module):
         if isinstance(call, ast.Call) and ast.unparse(call.func).rpartition(".")[2] == "setup":
             for argument in call.keywords:
-                name, value = argument.arg or "install_requires", argument.value
+                name = argument.arg or "install_requires"
+                value = argument.value
                 given[name] = None
                 with contextlib.suppress(ValueError, TypeError):
                     literal = constants.get(value.id, value) if isinstance(value, ast.Name) else value

@@ -146,7 +146,8 @@ class PythonProject:
 
     def require_python(self) -> None:
         """Raise if the project's ``requires-python`` excludes the running interpreter, which its image will use."""
-        wanted, own = str(self._project.get("requires-python", "")), platform.python_version()
+        wanted = str(self._project.get("requires-python", ""))
+        own = platform.python_version()
         try:
             is_allowed = SpecifierSet(wanted).contains(own, prereleases=True)
         except InvalidSpecifier as error:
@@ -215,7 +216,8 @@ class PythonProject:
 
     def _server_command(self, file: Path) -> list[str]:
         """Return the command that serves the web application in a file; empty if it has none."""
-        text, module = self._text(str(file)), _module_name(file)
+        text = self._text(str(file))
+        module = _module_name(file)
         address = ["--host", _ALL_ADDRESSES, "--port", str(PORT)]
         if re.search(r"^(import|from) streamlit\b", text, re.MULTILINE):
             return ["python3", "-m", "streamlit", "run", str(file), "--server.headless=true", f"--server.port={PORT}"]
@@ -313,7 +315,8 @@ class PythonProject:
 
     def _poetry_requirements(self, dependencies: dict[str, Any]) -> list[str]:
         """Translate a table of Poetry's dependencies. Versions come from the lock where there is one."""
-        requirements, is_locked = [], (self.directory / "poetry.lock").exists()
+        requirements = []
+        is_locked = (self.directory / "poetry.lock").exists()
         for name, entries in dependencies.items():
             for entry in entries if isinstance(entries, list) else [entries]:
                 table = entry if isinstance(entry, dict) else {"version": entry}
@@ -333,7 +336,8 @@ class PythonProject:
         """Return the packages of ``uv.lock`` or ``poetry.lock`` as pip's constraints."""
         read = self.boundary.read
         lock = read_toml(self.directory / "uv.lock", read) or read_toml(self.directory / "poetry.lock", read)
-        packages, indexes = defaultdict(list), set()
+        packages = defaultdict(list)
+        indexes = set()
         for package in lock.get("package", ()):
             packages[canonicalize_name(package["name"])].append(package)
         packages.pop(canonicalize_name(self.name), None)
@@ -386,10 +390,13 @@ def _module_name(file: Path) -> str:
 def _git_url(source: dict[str, str]) -> str:
     """Return pip's URL for the locked commit of a source that is a Git repository."""
     if source.get("type") == "git":
-        url, commit, folder = source["url"], source["resolved_reference"], source.get("subdirectory", "")
+        url = source["url"]
+        commit = source["resolved_reference"]
+        folder = source.get("subdirectory", "")
     elif "git" in source:
         parts = urlsplit(source["git"])
-        url, commit = parts._replace(query="", fragment="").geturl(), parts.fragment
+        url = parts._replace(query="", fragment="").geturl()
+        commit = parts.fragment
         folder = parse_qs(parts.query).get("subdirectory", [""])[0]
     else:
         return ""

@@ -44,7 +44,8 @@ def take_whole_snapshot(directory: Path, ignores: Sequence[DockerIgnore]) -> Sna
 
 def _scan(directory: Path, ignores: Sequence[DockerIgnore], *, is_whole: bool) -> Snapshot:
     unwatched = _UNSYNCED if is_whole else _UNWATCHED
-    files, pending = {}, [directory]
+    files = {}
+    pending = [directory]
     while pending:
         # What is deleted meanwhile, or belongs to another user, is not a source file.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):

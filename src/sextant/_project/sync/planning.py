@@ -62,7 +62,8 @@ def plan_files(artifact: Artifact, edited: Collection[Path], copied: Collection[
 
     Those that are ``copied`` came from a container.
     """
-    plan, size = SyncPlan(), 0
+    plan = SyncPlan()
+    size = 0
     try:
         for file in sorted(edited):
             is_data = file in copied or (file.suffix == ".py" and may_be_declared_data(file))
@@ -116,7 +117,8 @@ def _by_rules(artifact: Artifact, file: Path) -> Iterator[tuple[str, SyncedFile]
             yield target, replace(_read(file, root), restarts=restarts, hooks=hooks)
         elif restarts or hooks:
             # The file itself is not copied. A stand-in that changes with it sets off the rule.
-            name, state = hashlib.sha256(os.fsencode(file)).hexdigest(), snapshot_of_files([file]).get(file)
+            name = hashlib.sha256(os.fsencode(file)).hexdigest()
+            state = snapshot_of_files([file]).get(file)
             yield f"{STATE}/watched/{name}", SyncedFile(str(state).encode(), restarts=restarts, hooks=hooks)
 
 

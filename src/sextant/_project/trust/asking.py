@@ -25,7 +25,9 @@ async def _confirm(question: str) -> bool:
     """Ask at the terminal without blocking the event loop, so that Ctrl-C works. What was typed before is no answer."""
     import termios
 
-    terminal, loop, is_answered = sys.stdin.fileno(), asyncio.get_running_loop(), asyncio.Event()
+    terminal = sys.stdin.fileno()
+    loop = asyncio.get_running_loop()
+    is_answered = asyncio.Event()
     termios.tcflush(terminal, termios.TCIFLUSH)
     show_question(question)
     loop.add_reader(terminal, is_answered.set)

@@ -54,7 +54,8 @@ async def review(
         try:
             resource = (await discovery.mapper()).for_kind(obj["apiVersion"], obj["kind"]).type
         except UnknownResourceError:  # its definition comes with it, or it will be refused
-            is_cluster_wide, live = _is_defined_cluster_wide(obj, objects), None
+            is_cluster_wide = _is_defined_cluster_wide(obj, objects)
+            live = None
         else:
             is_cluster_wide = not resource.namespaced
             live = await find(client, resource, obj["metadata"]["name"]) if is_cluster_wide else None
@@ -165,7 +166,8 @@ def _is_defined_cluster_wide(obj: JSONObject, objects: Sequence[JSONObject]) -> 
 def _cluster_wide(obj: JSONObject, live: JSONObject | None, project: str) -> Concern:
     """Describe a cluster-wide object of ``project``. ``live`` is the cluster's object of that name, if any."""
     is_foreign = live is not None and labels(live).get(PROJECT_LABEL) != project
-    kind, reason = obj["kind"], "is cluster-wide, and exists outside this project" if is_foreign else "is cluster-wide"
+    kind = obj["kind"]
+    reason = "is cluster-wide, and exists outside this project" if is_foreign else "is cluster-wide"
     if kind == "ClusterRole":
         return Concern(obj, f"{reason}, with {_describe_rights(obj)}", needs_approval=True)
     if kind == "ClusterRoleBinding":

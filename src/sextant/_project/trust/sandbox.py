@@ -65,7 +65,9 @@ class BuildSandbox(Launcher):
         self.boundary = boundary
         self._layout = Layout(data_directory)
         self._hidden = [path.resolve() for path in (data_directory, *default_paths())]
-        self._progress, self.is_required, self._pip_cache = progress, is_required, pip_cache
+        self._progress = progress
+        self.is_required = is_required
+        self._pip_cache = pip_cache
 
     async def seek_approval(self) -> None:
         if self.is_required or self._may_run_unconfined or not await asyncio.to_thread(lambda: self._obstacle):
@@ -96,7 +98,8 @@ class BuildSandbox(Launcher):
     def _launch(
         self, argv: Sequence[str], writable: Sequence[Path], built: Iterable[Path], network: Network
     ) -> list[str]:
-        work, env = writable[0], {"TMPDIR": str(writable[0])}
+        work = writable[0]
+        env = {"TMPDIR": str(writable[0])}
         if self._pip_cache:
             self._pip_cache.mkdir(mode=0o700, parents=True, exist_ok=True)
             writable, env["PIP_CACHE_DIR"] = (*writable, self._pip_cache), str(self._pip_cache)

@@ -45,7 +45,9 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
     context = Path(text := service.take("build.context"))
     if not context.is_absolute() or not boundary.check(context, "the build context").is_dir():
         raise DevError(f"service {service.key}: the build context {text} is not a folder")
-    context, name, inline = context.resolve(), service.take("build.dockerfile"), service.take("build.dockerfile_inline")
+    context = context.resolve()
+    name = service.take("build.dockerfile")
+    inline = service.take("build.dockerfile_inline")
     dockerfile = None
     if not inline:
         dockerfile = find_dockerfile(context) if name in (None, "Dockerfile") else (context / name).resolve()
@@ -56,7 +58,8 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
             service.warn(
                 f"the Java archive that {dockerfile.name} copies is missing, so an added stage builds it", "build"
             )
-    target, arguments = service.take("build.target", ""), service.take("build.args", {})
+    target = service.take("build.target", "")
+    arguments = service.take("build.args", {})
     watch = tuple(take_watch_rules(service, boundary))
     secrets = take_secrets(service, model, boundary) if model else NO_SECRETS
     contexts = _take_places(service, boundary)

@@ -66,7 +66,8 @@ def prefer_compose_builds(
     def containers(name: str) -> set[int]:
         return {id(container) for _, container in workloads.users_of(name, objects)}
 
-    kept, taken = list(sources), list[Source]()
+    kept = list(sources)
+    taken = list[Source]()
     for build in builds:
         name = next((name for name in (build.image, build.source.name) if containers(name)), None)
         if name is None or any(containers(name) & containers(source.name) for source in taken):

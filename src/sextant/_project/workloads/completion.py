@@ -54,9 +54,11 @@ def complete(
     def config_of(settings: ImageDependentSettings) -> JSONMapping | None:
         return built.get(settings.source) if settings.source else pulled.get(settings.image)
 
-    warnings, templates = [], []
+    warnings = []
+    templates = []
     for obj in _own_workloads(translation, objects):
-        name, template = obj["metadata"]["name"], obj["spec"]["template"]
+        name = obj["metadata"]["name"]
+        template = obj["spec"]["template"]
         settings = translation.deferred[name]
         config = config_of(settings)
         if config is None and not settings.source:
@@ -133,7 +135,8 @@ def follow_claims(
     mounted = {obj["metadata"]["name"]: volumes.claims_of(obj["spec"]["template"]) for obj in pinned}
     staying = {claim for claims in mounted.values() if not claims & remote for claim in claims}
     for obj in pinned:
-        name, template = obj["metadata"]["name"], obj["spec"]["template"]
+        name = obj["metadata"]["name"]
+        template = obj["spec"]["template"]
         if not (followed := mounted[name] & remote):
             continue
         if _needs_machine(template, node):
@@ -181,7 +184,8 @@ def _add_image_volumes(
     obj: JSONObject, settings: ImageDependentSettings, config: JSONMapping, *, is_local: bool, read_only: bool
 ) -> list[JSONObject]:
     """Mount a volume at each ``VOLUME`` of the image of ``settings`` that has none, and return the claims."""
-    template, claims = obj["spec"]["template"], []
+    template = obj["spec"]["template"]
+    claims = []
     mounted = {mount["mountPath"] for mount in template["spec"]["containers"][0].get("volumeMounts", ())}
     declared = {posixpath.normpath("/" + path.lstrip("/")) for path in config.get("Volumes") or ()}
     for target in sorted(declared - mounted - {"/"}):

@@ -65,7 +65,8 @@ def close_to_other_projects(
         selected, (rule,) = policy["spec"]["podSelector"]["matchLabels"], policy["spec"]["ingress"]
         selected[PROJECT_LABEL] = project
         (peer, *guests), ports = rule["from"], _published_ports(objects, selected[_NAME_LABEL])
-        is_open, no_strangers = "namespaceSelector" in peer, peer["podSelector"]
+        is_open = "namespaceSelector" in peer
+        no_strangers = peer["podSelector"]
         members = peer if is_open else {"podSelector": no_strangers | {"matchLabels": {PROJECT_LABEL: project}}}
         rule["from"] = [members, *guests, *copy.deepcopy(_GATEWAYS), *machines]
         if ports:

@@ -48,7 +48,10 @@ class Mounter:
     """
 
     def __init__(self, model: Model, boundary: Boundary, warnings: list[ComposeWarning], *, is_local: bool) -> None:
-        self._model, self._boundary, self._warnings, self._is_local = model, boundary, warnings, is_local
+        self._model = model
+        self._boundary = boundary
+        self._warnings = warnings
+        self._is_local = is_local
         self._owners: dict[tuple[str, str], object] = {}
         self.objects: list[JSONObject] = []
         self.files: list[Path] = []
@@ -71,7 +74,8 @@ class Mounter:
             self._refuse(service, hidden["mountPath"], problem)
 
     def _mount(self, service: Service, mount: _Mount, replicas: int) -> None:
-        target, read_only = mount.target, mount.is_read_only
+        target = mount.target
+        read_only = mount.is_read_only
         if not target.startswith("/") or target == "/":
             problem = f"the mount at {target!r}, which must be an absolute path other than /"
             self._refuse(service, target, problem)
@@ -120,7 +124,8 @@ class Mounter:
         return mounts
 
     def _volume(self, service: Service, mount: _Mount, replicas: int) -> None:
-        target, read_only = mount.target, mount.is_read_only
+        target = mount.target
+        read_only = mount.is_read_only
         is_built = bool(service.source)
         sub_path = mount.take_field("VolumeOptions.Subpath", "")
         is_filled = not mount.take_field("VolumeOptions.NoCopy")
@@ -229,10 +234,12 @@ class Mounter:
     def _file(self, service: Service, kind: str, file: Part) -> None:
         """Mount one of a service's ``secrets`` or ``configs``."""
         key = file.take_field("Name")
-        subject, definition = f"the {kind[:-1]} {key}", dict(self._model.document[kind][key])
+        subject = f"the {kind[:-1]} {key}"
+        definition = dict(self._model.document[kind][key])
         file.take_field("Target")
         target = file_target(kind, file.model)
-        mode, full_name = rules.READABLE, definition.pop("name")
+        mode = rules.READABLE
+        full_name = definition.pop("name")
         if definition.get("external"):
             service.refuse(f"{subject}: only Swarm has external ones, so give it a file", kind)
             return
@@ -245,7 +252,8 @@ class Mounter:
             if path.is_dir():
                 self._bind(service, path, target, read_only=True)
                 return
-            content, mode = self._read(path), rules.mode_of(path)
+            content = self._read(path)
+            mode = rules.mode_of(path)
         elif "environment" in definition:
             if (variable := definition.pop("environment")) not in self._model.variables:
                 raise DevError(f"{subject} needs the variable {variable}, which is not set")

@@ -19,7 +19,8 @@ _DEPENDENCY_FOLDERS = ("node_modules", ".venv", "venv")
 
 def add_mount(template: JSONObject, volume: JSONObject, target: str, *, sub_path: str = "", read_only: bool) -> None:
     """Mount ``volume`` in the pod's first container, in place of whatever was at ``target``."""
-    volumes, container = template["spec"].setdefault("volumes", []), template["spec"]["containers"][0]
+    volumes = template["spec"].setdefault("volumes", [])
+    container = template["spec"]["containers"][0]
     if volume not in volumes:
         volumes.append(volume)
     mount: JSONObject = {"name": volume["name"], "mountPath": target}

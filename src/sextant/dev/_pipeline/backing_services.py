@@ -46,7 +46,8 @@ async def wait_for_backing_services(
 
     One that does not listen is no failure, as it is none in Compose. With ``node``, only that node's pods can be seen.
     """
-    deadline, warnings = clock.monotonic() + min(seconds, _SERVER_SECONDS), []
+    deadline = clock.monotonic() + min(seconds, _SERVER_SECONDS)
+    warnings = []
     for service in _backing_services(release):
         is_announced = False
         while (remaining := await _remaining_seconds(service, rollout, clock, node)) is not None:
@@ -63,12 +64,14 @@ async def wait_for_backing_services(
 
 
 def _backing_services(release: Release) -> Iterator[_Backing]:
-    compose, written = release.project.contents.compose, release.project.manifest_names
+    compose = release.project.contents.compose
+    written = release.project.manifest_names
     for name, obj in {workloads.describe(change.obj): change.obj for change in release.applied}.items():
         deferred = compose.deferred.get(obj["metadata"]["name"])
         if obj["kind"] != "Deployment" or not deferred or deferred.source or name in (*written, *release.failures):
             continue
-        container, config = workloads.containers_of(obj)[0], release.pulled_configs.get(deferred.image, {})
+        container = workloads.containers_of(obj)[0]
+        config = release.pulled_configs.get(deferred.image, {})
         entries = (entry.partition("/") for entry in config.get("ExposedPorts") or ())
         exposed = sorted(int(port) for port, _, protocol in entries if port.isdecimal() and protocol in ("", "tcp"))
         if exposed and "readinessProbe" not in container:

@@ -54,7 +54,8 @@ async def wait_for_health(
 
 def _declared_checks(release: Release) -> Iterator[tuple[Applied, Check]]:
     """Yield the Deployments whose service has a ``healthcheck`` that their rollout has not waited for."""
-    deferred, written = release.project.contents.compose.deferred, release.project.manifest_names
+    deferred = release.project.contents.compose.deferred
+    written = release.project.manifest_names
     for name, change in {workloads.describe(change.obj): change for change in release.applied}.items():
         settings = deferred.get(change.name)
         if change.obj["kind"] != "Deployment" or name in written or not settings:
@@ -69,9 +70,12 @@ async def _wait(
     client: RestClient, rollout: Rollout, workload: JSONObject, check: Check, progress: Progress, seconds: float
 ) -> str:
     """Return "" once the check passes in each running container of a workload, or at last why it does not."""
-    clock, name = client.clock, workloads.describe(workload)
+    clock = client.clock
+    name = workloads.describe(workload)
     container = workloads.containers_of(workload)[0]["name"]
-    began, limit, is_announced = clock.monotonic(), min(check.unhealthy_after_seconds, seconds), False
+    began = clock.monotonic()
+    limit = min(check.unhealthy_after_seconds, seconds)
+    is_announced = False
     while True:
         is_last = clock.monotonic() - began >= limit
         try:

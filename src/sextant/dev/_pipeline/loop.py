@@ -128,7 +128,8 @@ class WatchLoop:
     """
 
     def __init__(self, pipeline: Pipeline, output: Callable[[str], None]) -> None:
-        self._pipeline, self._output = pipeline, output
+        self._pipeline = pipeline
+        self._output = output
         self._clock, self._progress = pipeline.client.clock, pipeline.progress
         self._boundary = pipeline.options.boundary
         self._release: Release | None = None
@@ -280,8 +281,9 @@ class WatchLoop:
 
     async def _pass_on_late_files(self) -> None:
         try:
-            for name in await pass_on_late_files(self._pipeline, self._release) if self._release else ():
-                self._edits[name].has_failed = True
+            if self._release:
+                for name in await pass_on_late_files(self._pipeline, self._release):
+                    self._edits[name].has_failed = True
         except _FORESEEN as error:
             self._progress(f"warning: files of ended pods wait for the next deployment: {one_sentence(error)}")
 
@@ -305,14 +307,17 @@ class WatchLoop:
         """Scan again until two scans agree."""
         for _ in range(_SETTLE_ROUNDS):
             await self._clock.sleep(2 * _SETTLE_SECONDS)
-            previous, scan = scan, await asyncio.to_thread(self._scan, scan.contents)
+            previous = scan
+            scan = await asyncio.to_thread(self._scan, scan.contents)
             if scan == previous:
                 break
         return scan
 
     async def _update(self) -> None:
-        release, scan = self._release, self._seen
-        has_recovered, self._has_recovered = self._has_recovered, False
+        release = self._release
+        scan = self._seen
+        has_recovered = self._has_recovered
+        self._has_recovered = False
         stale = await self._sync_all(release, scan.contents) if release and scan.contents else set()
         contents = await asyncio.to_thread(self._contents)
         if contents != scan.contents:
@@ -327,7 +332,8 @@ class WatchLoop:
             self._may_recover = is_edited  # once for each edit, as a workload may be ready only at times
 
     async def _redeploy(self, stale: set[str]) -> None:
-        last, sources = self._release, [source for source, _ in self._seen.sources]
+        last = self._release
+        sources = [source for source, _ in self._seen.sources]
         await asyncio.to_thread(self._own_writes.before_rollout, sources, self._seen.source_files())
         try:
             release = self._release = await self._pipeline.run(last, stale)
@@ -342,7 +348,8 @@ class WatchLoop:
         self._syncer.forget_other_builds(release)
         for name, artifact in release.artifacts.items():
             if not last or last.build_ids.get(name) != release.build_ids[name]:
-                files, context = self._seen.files_of(artifact.source), artifact.source.directory
+                files = self._seen.files_of(artifact.source)
+                context = artifact.source.directory
                 outside = {file: state for file, state in files.items() if not file.is_relative_to(context)}
                 self._edits[name] = _Edits(artifact, outside)
         for name, obstacle in release.sync_obstacles.items():
@@ -359,7 +366,8 @@ class WatchLoop:
 
     async def _sync_all(self, release: Release, contents: Contents) -> set[str]:
         """Sync every source, and return those that need a rollout. A syntax error holds up only its own source."""
-        stale, errors = set(), []
+        stale = set()
+        errors = []
         for name in release.artifacts:
             try:
                 if not await self._sync(release, name, contents):
@@ -373,8 +381,10 @@ class WatchLoop:
 
     async def _sync(self, release: Release, name: str, contents: Contents) -> bool:
         """Sync the edits of the source ``name`` into its running containers. Return False if they take a rebuild."""
-        edits, scan = self._edits[name], self._seen
-        source, baseline = edits.artifact.source, {**edits.outside, **edits.artifact.snapshot}
+        edits = self._edits[name]
+        scan = self._seen
+        source = edits.artifact.source
+        baseline = {**edits.outside, **edits.artifact.snapshot}
         files = await asyncio.to_thread(scan.files_of, source)
         changed = await asyncio.to_thread(lambda: self._own_writes.without_rewrites(changed_files(baseline, files)))
         # Beside a kustomization or chart, any YAML file counts as a manifest, but may be the application's own.
@@ -393,7 +403,8 @@ class WatchLoop:
     async def _sync_compiled(self, release: Release, name: str) -> bool:
         """Rebuild the source ``name`` and sync what its image has gained. Return False if that takes a rollout."""
         edits = self._edits[name]
-        source, users = edits.artifact.source, workloads.users_of(name, release.project.objects)
+        source = edits.artifact.source
+        users = workloads.users_of(name, release.project.objects)
         can_sync = name in release.sync_tokens and all(workloads.keeps_running(*user) for user in users)
         if not can_sync or edits.has_failed or not is_compiled(source, edits.files):
             return False
@@ -435,7 +446,8 @@ class WatchLoop:
         ]
         live = [await self._pipeline.client.get(change.resource, change.name, change.namespace) for change in failed]
         if live and all(map(is_rolled_out, live)) and self._may_recover and release is self._release:
-            self._has_recovered, self._may_recover = True, False
+            self._has_recovered = True
+            self._may_recover = False
             self._wake.set()
 
     async def _pods(self) -> list[JSONObject]:
@@ -451,9 +463,10 @@ class WatchLoop:
             try:
                 follower.follow(pods := await self._pods())
                 release = self._release
-                for name in await self._syncer.catch_up(release, pods) if release else ():
-                    self._edits[name].has_failed = True
-                    self._wake.set()
+                if release:
+                    for name in await self._syncer.catch_up(release, pods):
+                        self._edits[name].has_failed = True
+                        self._wake.set()
                 if release and release.failures and self._may_recover:
                     await self._notice_recovery(release)
                 last_failure = ""

@@ -193,7 +193,8 @@ class Pipeline(ProjectPipeline):
         await self._reread_local_files(release)
         outdated = []
         for name in sorted(sources & release.artifacts.keys()):
-            artifact, mounted = release.artifacts[name], release.project.local_files[name]
+            artifact = release.artifacts[name]
+            mounted = release.project.local_files[name]
             files, built = await asyncio.to_thread(self.present_and_built, artifact)
             if files != built or mounted.keys() != mounted_before.get(name, {}).keys():
                 outdated.append(name)
@@ -328,7 +329,8 @@ class Pipeline(ProjectPipeline):
         if self.target.is_local and (discovered := await self._discover_ports(attempt, ports, rollout)):
             await self._take_over(release, await self.data.hand_over(lambda writer: writer.source in discovered))
             rollout = await self._roll_out(attempt, {**ports, **discovered})
-        clock, seconds = self.client.clock, self.options.timeout_seconds
+        clock = self.client.clock
+        seconds = self.options.timeout_seconds
         if node := self.target.local_node:
             visible = node.name if node.has_other_machines else ""
             self._warn_once(
@@ -340,7 +342,8 @@ class Pipeline(ProjectPipeline):
 
     async def _check_endpoints(self, attempt: _Attempt, rollout: Rollout) -> None:
         """Wait until each service's first port answers; a further one may be a debugger's, which seldom listens."""
-        release, clock = attempt.release, self.client.clock
+        release = attempt.release
+        clock = self.client.clock
         failed = {name.partition("/")[2] for name in release.failures}
         deadline = clock.monotonic() + (_FORWARDING_SECONDS / 3 if failed else _FORWARDING_SECONDS)
         release.endpoints = [one for one in release.endpoints if f"deployment/{one.name}" not in rollout.given_up]
@@ -405,7 +408,8 @@ class Pipeline(ProjectPipeline):
     async def _discover_ports(
         self, attempt: _Attempt, ports: dict[str, int | None], rollout: Rollout
     ) -> dict[str, int]:
-        release, is_first = attempt.release, not attempt.has_good_version
+        release = attempt.release
+        is_first = not attempt.has_good_version
         working = [name for name in ports if f"deployment/{name}" not in release.failures]
         unknown = [name for name in working if ports[name] is None]
         is_new = {change.name for change in release.applied if change.resource == DEPLOYMENTS and not change.before}
@@ -492,7 +496,8 @@ class Pipeline(ProjectPipeline):
         queue = StartQueue(others, charts)
         repeated = [] if attempt.has_applied else attempt.hooks.repeated
         self._warn_once(queue.warnings(release.project.manifest_names))
-        is_retry, is_new_run = attempt.is_retry, attempt.is_new_run and not attempt.has_applied
+        is_retry = attempt.is_retry
+        is_new_run = attempt.is_new_run and not attempt.has_applied
         await self._remember_file_nodes(attempt, objects)
         staying = set(map(revision_of, objects)) - set(map(revision_of, repeated))
 

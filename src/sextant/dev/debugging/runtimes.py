@@ -34,7 +34,8 @@ def runtime_of(container: JSONObject, process: JSONObject) -> Runtime | None:
     """Tell a container's runtime by its command, else by the variables of its image's config ``process``."""
     command = container.get("command") or process.get("Entrypoint") or ()
     arguments = container.get("args") or (() if container.get("command") else process.get("Cmd") or ())
-    line, variables = " ".join(map(str, (*command, *arguments))), _image_variables(process)
+    line = " ".join(map(str, (*command, *arguments)))
+    variables = _image_variables(process)
     by_command = (runtime for runtime, pattern in _PROGRAMS.items() if pattern.search(line))
     by_image = (runtime for runtime, name in _VERSION_VARIABLES.items() if name in variables)
     return next(by_command, None) or next(by_image, None)
@@ -65,7 +66,8 @@ def add_debugger(
     The liveness probe is removed, as it would kill a process that stands at a breakpoint.
     ``inherited`` are the variables that the container gets through ``envFrom``.
     """
-    name, env = _hook_variable(runtime), container.get("env") or []
+    name = _hook_variable(runtime)
+    env = container.get("env") or []
     own = [str(entry.get("value", "")) for entry in env if entry.get("name") == name]
     previous = own[-1] if own else workloads.literal(_image_variables(process).get(name, ""))
     if name in inherited and not own:
@@ -102,9 +104,11 @@ def _source_roots(artifact: Artifact, runtime: Runtime) -> list[tuple[Path, str]
     for file in files[:_SAMPLED_FILES]:
         if file.is_relative_to(source.directory) and not any(file.is_relative_to(root) for root in roots):
             for destination in (artifact.destinations(str(file.relative_to(source.directory))) or ())[:1]:
-                local, remote = file, destination
+                local = file
+                remote = destination
                 while local != source.directory and local.name == posixpath.basename(remote):
-                    local, remote = local.parent, posixpath.dirname(remote)
+                    local = local.parent
+                    remote = posixpath.dirname(remote)
                 roots[local] = remote
     return list(roots.items()) or [(source.directory, artifact.process.get("WorkingDir") or "/")]
 

@@ -45,7 +45,10 @@ class DebugSession:
     """The debuggers of one project. They listen on their pods' loopback, which only port forwarding reaches."""
 
     def __init__(self, client: RestClient, project: str, target: Target, cache: BuildCache) -> None:
-        self._client, self._project, self._target, self._cache = client, project, target, cache
+        self._client = client
+        self._project = project
+        self._target = target
+        self._cache = cache
         self._forwards: dict[tuple[str, str, Runtime], _Forward] = {}
         self._servers: list[asyncio.Server] = []
         self._told: set[str] = set()
@@ -86,7 +89,8 @@ class DebugSession:
         images: dict[Runtime, str],
         objects: list[JSONObject],
     ) -> None:
-        name, template = obj["metadata"]["name"], obj["spec"]["template"]
+        name = obj["metadata"]["name"]
+        template = obj["spec"]["template"]
         runtime = runtime_of(container, artifact.process)
         reason = obstacle(template, container, runtime) if runtime else "it seems to run neither Python nor Node.js"
         if reason or not runtime:

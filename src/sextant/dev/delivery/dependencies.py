@@ -105,7 +105,8 @@ def requirements_for_tests(directory: Path) -> tuple[list[str], str]:
 
     Such a file may also lie in the folder above, within the repository.
     """
-    pyproject, project = read_toml(directory / "pyproject.toml"), PythonProject(directory)
+    pyproject = read_toml(directory / "pyproject.toml")
+    project = PythonProject(directory)
     groups = {"dev": pyproject.get("tool", {}).get("uv", {}).get("dev-dependencies", ())}
     groups |= pyproject.get("dependency-groups", {})
     above = directory.resolve().parent
@@ -121,18 +122,20 @@ def requirements_for_tests(directory: Path) -> tuple[list[str], str]:
 
 
 def _members(groups: dict[str, Any], name: str, seen: tuple[str, ...]) -> Iterator[str]:
-    for member in groups.get(name, ()) if name not in seen else ():
-        yield from [member] if isinstance(member, str) else _members(groups, member["include-group"], (*seen, name))
+    if name not in seen:
+        for member in groups.get(name, ()):
+            yield from [member] if isinstance(member, str) else _members(groups, member["include-group"], (*seen, name))
 
 
 def _extra(project: dict[str, Any], name: str, seen: tuple[str, ...]) -> Iterator[str]:
     """Yield an extra's requirements. One that names the project itself stands for other extras."""
-    for member in project.get("optional-dependencies", {}).get(name, ()) if name not in seen else ():
-        if _name_of(member) != canonicalize_name(project.get("name", "")):
-            yield member
-        else:
-            for other in re.findall(r"[\w.-]+", member.partition("[")[2].partition("]")[0]):
-                yield from _extra(project, other, (*seen, name))
+    if name not in seen:
+        for member in project.get("optional-dependencies", {}).get(name, ()):
+            if _name_of(member) != canonicalize_name(project.get("name", "")):
+                yield member
+            else:
+                for other in re.findall(r"[\w.-]+", member.partition("[")[2].partition("]")[0]):
+                    yield from _extra(project, other, (*seen, name))
 
 
 def _name_of(requirement: str) -> str:

@@ -37,7 +37,8 @@ def sources(repository: Repository) -> dict[str, str]:
 
 
 async def checks(repository: Repository, choices: Choices, *, has_own_build: bool) -> Stages:
-    stages, place = Stages.begin(choices, _PORT), repository.directory
+    stages = Stages.begin(choices, _PORT)
+    place = repository.directory
     obstacle = await _obstacle(repository)
     if obstacle and not has_own_build:
         raise DevError(f"{repository.checkout}: {obstacle}: add a Dockerfile")
@@ -94,7 +95,8 @@ async def _passes_vet(repository: Repository, choices: Choices) -> bool:
 
 
 def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
-    texts, place = sources(repository), repository.directory
+    texts = sources(repository)
+    place = repository.directory
     programs = {posixpath.dirname(name) or "." for name, text in texts.items() if MAIN_PACKAGE.search(text)}
     package = choices.package or _main_package(programs, repository, stages.notes)
     others = programs - {posixpath.normpath(package)}

@@ -47,7 +47,8 @@ logger = logging.getLogger("sextant.dev")
 
 class Installation:
     def __init__(self, client: RestClient, say: Progress = logger.warning, approver: Approver | None = None) -> None:
-        self._client, self._say = client, say
+        self._client = client
+        self._say = say
         self._approver = approver or Approver(Trust(), Path(), "", None, say)
         self._discovery = Discovery(client)
 
@@ -142,7 +143,8 @@ class Installation:
 
     async def _is_installed(self, obj: JSONObject) -> bool:
         """Whether the cluster has ``obj``, and applying it would change nothing."""
-        resource, metadata = (await self._discovery.resource_of(obj)).type, obj["metadata"]
+        resource = (await self._discovery.resource_of(obj)).type
+        metadata = obj["metadata"]
         live = await find(self._client, resource, metadata["name"], metadata.get("namespace", ""))
         if live is None:
             return False
@@ -237,7 +239,8 @@ class Installation:
         )
 
     async def _ready(self, resource: ResourceType, metadata: JSONObject) -> JSONObject:
-        clock, name = self._client.clock, metadata["name"]
+        clock = self._client.clock
+        name = metadata["name"]
         deadline = clock.monotonic() + _READY_SECONDS
         while clock.monotonic() < deadline:
             source = await self._client.get(resource, name, metadata["namespace"])
@@ -260,7 +263,8 @@ class Installation:
         """Return an object, after creating it with ``fields`` if it does not exist."""
         if found := await find(self._client, resource, name, namespace):
             return found
-        obj, given = manifest(resource, name, namespace), fields()
+        obj = manifest(resource, name, namespace)
+        given = fields()
         return await self._client.create(
             resource, obj | given | {"metadata": obj["metadata"] | given.get("metadata", {})}
         )

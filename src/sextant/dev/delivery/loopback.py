@@ -54,7 +54,8 @@ class LoopbackGrants:
     """Lets the pods of ``namespace`` have the ports that the repository's ``documents`` ask for."""
 
     def __init__(self, client: RestClient, namespace: str, documents: list[JSONObject]) -> None:
-        self._client, self._namespace = client, namespace
+        self._client = client
+        self._namespace = namespace
         self._requests = [(obj, port) for obj in documents for port in sorted(_requested_ports(obj))]
 
     async def concerns(self, servers: Iterable[str], git_url: str) -> list[Concern]:
@@ -62,7 +63,8 @@ class LoopbackGrants:
 
         These are the ports of the ``servers``. The URL of Git may come from the folder, so the egress policy decides.
         """
-        allowed, address = await read_allow_list(self._client), IPv4Address(hostports.LOOPBACK)
+        allowed = await read_allow_list(self._client)
+        address = IPv4Address(hostports.LOOPBACK)
         expected = forwarded_ports(servers)
         expected |= {port for port in forwarded_ports([git_url]) if allowed.allows_address("localhost", address, port)}
         return [

@@ -107,7 +107,8 @@ class Flow:
         ]
 
     def _pipeline(self) -> JSONObject:
-        built, source = "$(tasks.image.results.IMAGES)", {"url": self.repository.url, "revision": "$(params.revision)"}
+        built = "$(tasks.image.results.IMAGES)"
+        source = {"url": self.repository.url, "revision": "$(params.revision)"}
         application = posixpath.normpath(posixpath.join(self.repository.directory, APPLICATION))
         tasks = [
             pipeline_task("fetch", "git-fetch", "", "source", {**source}),
@@ -189,7 +190,9 @@ class Flow:
         }
 
     def _triggers(self) -> list[JSONObject]:
-        name, namespace, ref = self.name, self.namespace, f"refs/heads/{self.repository.branch}"
+        name = self.name
+        namespace = self.namespace
+        ref = f"refs/heads/{self.repository.branch}"
         trigger = {
             "name": "push",
             "bindings": [{"name": "commit", "value": "$(body.after)"}],
@@ -248,7 +251,8 @@ class Flow:
         )
 
     def _application(self) -> list[JSONObject]:
-        port, labels = self.stages.port, {"app.kubernetes.io/name": self.name}
+        port = self.stages.port
+        labels = {"app.kubernetes.io/name": self.name}
         container: JSONObject = {"name": "app", "image": self.image} | (
             {"command": list(self.command)} if self.command else {}
         )

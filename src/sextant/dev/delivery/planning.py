@@ -58,7 +58,8 @@ async def stages_of(
     repository: Repository, choices: Choices, uses_dockerfile: bool | None, copy_image: CopyImage | None
 ) -> Stages:
     """Plan the stages. Unless ``uses_dockerfile`` is True, a Dockerfile that no run could build is passed over."""
-    directory, place = repository.checkout, repository.directory
+    directory = repository.checkout
+    place = repository.directory
     language = go_stages if is_go(directory) else python_stages
     checks = go_stages.checks if is_go(directory) else python_stages.checks
     if has_recipe(directory):

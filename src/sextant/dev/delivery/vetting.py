@@ -41,7 +41,8 @@ def check_checkout(repository: Repository, boundary: Boundary) -> None:
 
 def check_kept_image(flow: Flow, directory: Path, say: Progress) -> None:
     """Raise if the existing pipeline builds the policies' image in another registry; warn if it builds another."""
-    file, path = directory / PIPELINE, f"/{flow.namespace}/{flow.name}"
+    file = directory / PIPELINE
+    path = f"/{flow.namespace}/{flow.name}"
     for image in _kept_values(file, "image", "image"):
         if image == flow.image:
             continue
@@ -120,7 +121,8 @@ def concerns_of(flow: Flow, documents: list[JSONObject], installed: Sequence[JSO
 
     So does access to the host, unless the pipeline's ``installed`` objects have it already.
     """
-    written, concerns = list(_written(flow)), []
+    written = list(_written(flow))
+    concerns = []
     # The files may have been written with other flags than today's.
     usual = {f"the Secret {flow.webhook_secret}", f"the Secret {flow.status_secret}", f"the claim {BUILD_CACHE}"}
     usual |= {f"the Task {task['metadata']['name']}" for task in yamlio.load_all(catalogue_text("tools"))}
@@ -156,7 +158,8 @@ def _references(obj: JSONObject) -> Iterator[str]:
 
 def _credentials(mapping: JSONObject, *, is_top: bool) -> Iterator[str]:
     """Yield the accounts, tokens, Secrets and claims that a mapping names. ``is_top`` is for an object's ``spec``."""
-    name, task = mapping.get("name"), mapping.get("pipelineTaskName")
+    name = mapping.get("name")
+    task = mapping.get("pipelineTaskName")
     for key, value in mapping.items():
         if key in ("serviceAccountName", "taskServiceAccountName"):
             user = f"the task {task}" if task else "the triggers" if is_top else "every task"

@@ -19,17 +19,19 @@ from sextant.images.building.steps import Progress
 
 async def pass_on_late_files(pipeline: ProjectPipeline, release: Release) -> set[str]:
     """Sync what ended pods wrote after the build to their successors. Return the sources that need a rollout."""
-    late, pipeline.data.late = pipeline.data.late, set()
+    late = pipeline.data.late
+    pipeline.data.late = set()
     stale = set()
-    for name, artifact in release.artifacts.items() if late else ():
-        files, built = await asyncio.to_thread(pipeline.present_and_built, artifact)
-        if pipeline.options.may_sync:  # the watch loop syncs the others
-            files = await asyncio.to_thread(pipeline.ignored_data, artifact)
-        new = [file for file in late & files.keys() if artifact.sources_path and files[file] != built.get(file)]
-        if not await sync_late_files(pipeline.client, pipeline.options.name, release, name, new, pipeline.progress):
-            stale.add(name)
-        elif new and not pipeline.options.may_sync:
-            await _wait_for_restart(pipeline, release, name)
+    if late:
+        for name, artifact in release.artifacts.items():
+            files, built = await asyncio.to_thread(pipeline.present_and_built, artifact)
+            if pipeline.options.may_sync:  # the watch loop syncs the others
+                files = await asyncio.to_thread(pipeline.ignored_data, artifact)
+            new = [file for file in late & files.keys() if artifact.sources_path and files[file] != built.get(file)]
+            if not await sync_late_files(pipeline.client, pipeline.options.name, release, name, new, pipeline.progress):
+                stale.add(name)
+            elif new and not pipeline.options.may_sync:
+                await _wait_for_restart(pipeline, release, name)
     pipeline.data.late_sources |= stale
     return stale
 

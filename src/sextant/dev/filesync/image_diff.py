@@ -32,7 +32,8 @@ def plan_image_update(old: LocalImage, new: LocalImage) -> SyncPlan | None:
     shared = next((index for index, (one, other) in pairs if one.digest != other.digest), len(old_layers))
     if len(old_layers) != len(new_layers) or sum(layer.size for layer in new_layers[shared:]) > MAX_BYTES:
         return None
-    before, after = _members(old, old_layers[shared:]), _members(new, new_layers[shared:])
+    before = _members(old, old_layers[shared:])
+    after = _members(new, new_layers[shared:])
     if before is None or after is None:
         return None
     plan = SyncPlan()
@@ -49,7 +50,8 @@ def plan_image_update(old: LocalImage, new: LocalImage) -> SyncPlan | None:
 
 def _members(image: LocalImage, layers: Sequence[Descriptor]) -> dict[str, _Member] | None:
     """Return the entries of ``layers`` other than directories, by path; None if they are too large."""
-    members, size = {}, 0
+    members = {}
+    size = 0
     for layer in layers:
         with open_layer(image.content.path(layer.digest)) as archive:
             for info in (info for info in archive if not info.isdir()):

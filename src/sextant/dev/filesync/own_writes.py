@@ -34,7 +34,8 @@ class OwnWrites:
     def after_failed_start(self, files: Snapshot) -> set[Path]:
         """Return the files that have now turned out to be output."""
         changed = changed_files(self._before, self._mounted(files)) & self._before.keys()
-        output, self._suspects = (changed & self._suspects) - self._output, changed
+        output = (changed & self._suspects) - self._output
+        self._suspects = changed
         self._output |= output
         return output
 

@@ -74,14 +74,17 @@ def detect_reloading(
 
 class _CommandReader:
     def __init__(self, environment: Mapping[str, str], workdir: str, files: Sequence[Path]) -> None:
-        self._environment, self._workdir, self._files = dict(environment), workdir, files
+        self._environment = dict(environment)
+        self._workdir = workdir
+        self._files = files
 
     def programs(self, words: list[str], depth: int) -> Iterator[Reloading]:
         """Yield a verdict for each server that a command may start. Other programs, such as ``sleep``, have none."""
         words = self._without_prefixes(words)
         if not words or not depth:
             return
-        name, arguments = posixpath.basename(words[0]), words[1:]
+        name = posixpath.basename(words[0])
+        arguments = words[1:]
         flags = [index for index, word in enumerate(arguments[:-1]) if re.fullmatch(r"-[a-z]*c", word)]
         if name in _SHELLS:
             yield from self._script(arguments[flags[0] + 1], depth) if flags else self.programs(arguments, depth)

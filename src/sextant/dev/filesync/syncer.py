@@ -24,7 +24,8 @@ class Syncer:
     """Delivers each source's latest plan to its running containers, and to those that start later."""
 
     def __init__(self, client: RestClient, progress: Progress) -> None:
-        self._client, self._progress = client, progress
+        self._client = client
+        self._progress = progress
         self._plans: dict[str, SyncPlan] = {}
         """By sync token, so that the containers of a new build get none of an earlier one's files."""
         self._up_to_date: set[str] = set()
@@ -85,20 +86,21 @@ class Syncer:
         stale = set()
         async with self._lock:
             for name in release.sync_tokens:
-                for container in self._containers(release, name, pods) if self.plan_of(release, name) else ():
-                    if (key := f"{name} {container.id}") in self._up_to_date or self._failures[key] >= _ATTEMPTS:
-                        continue
-                    try:
-                        await self._deliver(name, container, self.plan_of(release, name))
-                    except SyncError as failure:
-                        if isinstance(failure, UnreachableError) and self._may_wait(key):
+                if self.plan_of(release, name):
+                    for container in self._containers(release, name, pods):
+                        if (key := f"{name} {container.id}") in self._up_to_date or self._failures[key] >= _ATTEMPTS:
                             continue
-                        self._failures[key] += 1
-                        if self._failures[key] == _ATTEMPTS:
-                            self._report(name, failure)
-                            stale.add(name)
-                    else:
-                        self._up_to_date.add(key)
+                        try:
+                            await self._deliver(name, container, self.plan_of(release, name))
+                        except SyncError as failure:
+                            if isinstance(failure, UnreachableError) and self._may_wait(key):
+                                continue
+                            self._failures[key] += 1
+                            if self._failures[key] == _ATTEMPTS:
+                                self._report(name, failure)
+                                stale.add(name)
+                        else:
+                            self._up_to_date.add(key)
         return stale
 
     def _may_wait(self, key: str) -> bool:

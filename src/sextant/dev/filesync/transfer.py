@@ -95,18 +95,20 @@ class Container:
 
         The image's interpreter has the last word on a file that ours refuses, as it may be newer.
         """
-        for path, file in plan.items() if self.artifact.python else ():
-            if file.content and path.endswith(".py") and not file.is_data and not _compiles(file.content):
-                command = [self.artifact.python, "-I", "-c", _COMPILE, path, str(len(file.content))]
-                if error := (await self._execute(command, file.content, _SYNC_SECONDS)).rstrip():
-                    return error
+        if self.artifact.python:
+            for path, file in plan.items():
+                if file.content and path.endswith(".py") and not file.is_data and not _compiles(file.content):
+                    command = [self.artifact.python, "-I", "-c", _COMPILE, path, str(len(file.content))]
+                    if error := (await self._execute(command, file.content, _SYNC_SECONDS)).rstrip():
+                        return error
         return ""
 
     async def sync(self, plan: SyncPlan) -> Outcome:
         """Install the files of a plan that differ from the container's. Raise ``SyncError`` if one cannot be."""
         if not (plan := self.own_plan(plan)):
             return Outcome([])
-        archive, paths = pack(plan), list(plan)
+        archive = pack(plan)
+        paths = list(plan)
         lines = (await self._execute([*SUPERVISOR, "apply", str(len(archive))], archive, _SYNC_SECONDS)).splitlines()
         numbers = (line.removeprefix("changed ") for line in lines if line.startswith("changed "))
         return Outcome([paths[int(number)] for number in numbers], "restarted" in lines)
@@ -156,7 +158,8 @@ def pack(plan: SyncPlan) -> bytes:
         for name, content, is_executable in [("index", index.encode(), False), *members]:
             if content is not None:
                 info = tarfile.TarInfo(name)
-                info.size, info.mode = len(content), 0o755 if is_executable else 0o644
+                info.size = len(content)
+                info.mode = 0o755 if is_executable else 0o644
                 archive.addfile(info, io.BytesIO(content))
     return buffer.getvalue()
 

@@ -26,7 +26,8 @@ _BUILD_KEYS = ("build", "image", "platform", "pull_policy")
 @in_session
 async def build_images(session: Session, services: Sequence[str], *, is_forced: bool) -> None:
     assert session.definition is not None
-    definition, target = _only_builds(session.definition), _target(session.layout, session.place[1])
+    definition = _only_builds(session.definition)
+    target = _target(session.layout, session.place[1])
     names = list(dict.fromkeys([*definition.build_contexts(services), *services]))
     options = service_options(session, lambda: definition, names)
     cache = open_build_cache(session.layout, user_access(), session.output.build_progress)

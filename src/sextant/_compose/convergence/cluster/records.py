@@ -27,7 +27,8 @@ async def adopt_if_moved(session: Session) -> None:
 
 
 async def _reserve_names(session: Session) -> Place:
-    definition, record = session.definition, session.record
+    definition = session.definition
+    record = session.record
     assert definition is not None
     names = {f"service/{resource_name(key)}" for key in definition.services}
     if record and names <= record.object_names and {*map(path_text, definition.files)} <= {*record.compose_files}:

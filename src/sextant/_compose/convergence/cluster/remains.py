@@ -41,10 +41,13 @@ def remove_remains(project: Project, request: TakeDown, removed: Sequence[Contai
 
 def _untag_builds(project: Project, request: TakeDown, in_use: Collection[str]) -> set[str]:
     """Take Compose's name from the unused images that stay under their ``build.tags``, and return those services."""
-    definition, engine, untagged = project.definition, project.engine, set()
+    definition = project.definition
+    engine = project.engine
+    untagged = set()
     assert definition is not None, "--rmi needs one"
     for service in request.services or definition.services:
-        entry, name = definition.services[service], definition.image(service)
+        entry = definition.services[service]
+        name = definition.image(service)
         if not entry.get("build", {}).get("tags") or ("image" in entry and request.images != "all"):
             continue
         with ignoring(NOT_FOUND, CONFLICT):

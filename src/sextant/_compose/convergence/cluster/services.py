@@ -45,7 +45,8 @@ def announce(project: Project, plans: Sequence["ServicePlan"], image_ids: Mappin
 
 async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
     assert session.definition is not None
-    client, document = session.client, session.definition.model.document
+    client = session.client
+    document = session.definition.model.document
     project, namespace = session.place
     services = (await client.list(SERVICES, namespace, selection=Selection(labels=f"{PROJECT_LABEL}={project}")))[
         "items"

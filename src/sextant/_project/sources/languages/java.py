@@ -130,7 +130,8 @@ def with_archive_stage(folder: Folder, dockerfile: str) -> str:
     match = re.search(rf"^\s*(?:COPY|ADD|ARG)\b.*?[\s=\"]/?(?:\./)?([\w./-]+/)?{_ARCHIVE}", dockerfile, re.MULTILINE)
     if not match or not folder.first(*MARKERS) or _BUILDS_ITSELF.search(dockerfile):
         return ""
-    build, module = _Build(folder), posixpath.normpath(match[1] or ".")
+    build = _Build(folder)
+    module = posixpath.normpath(match[1] or ".")
     is_hidden = DockerIgnore.load(folder.path).excludes(folder.path / folder.first(*MARKERS))
     if module not in build.modules or is_hidden or any(folder.files(".jar", ".war", below=f"{module}/{match[2]}")):
         return ""
@@ -283,7 +284,8 @@ def _gradle_version(folder: Folder) -> tuple[int, ...]:
 
 
 def _maven_packaging(build: _Build, module: str) -> _Packaging:
-    text, output = build.text(module), posixpath.normpath(f"{module}/target")
+    text = build.text(module)
+    output = posixpath.normpath(f"{module}/target")
     if "quarkus-maven-plugin" in text:
         return _quarkus("package", output)
     is_repackaged = "spring-boot-maven-plugin" in text and re.search(r"spring-boot-starter-parent|>repackage<", text)
@@ -298,7 +300,8 @@ def _maven_packaging(build: _Build, module: str) -> _Packaging:
 
 
 def _gradle_packaging(build: _Build, module: str) -> _Packaging:
-    text, output = build.text(module), posixpath.normpath(f"{module}/build")
+    text = build.text(module)
+    output = posixpath.normpath(f"{module}/build")
     jar = _LARGEST.format(f"{output}/libs", "app.jar")
     if re.search(r"""io\.quarkus["']|plugins\.quarkus""", text):
         return _quarkus("quarkusBuild", output)
@@ -331,7 +334,8 @@ def _main_class(build: _Build, module: str) -> str:
 
 def _named_release(build: _Build, module: str) -> int:
     """Return the newest release of Java that the project names, or 0."""
-    folder, text = build.folder, build.text(module)
+    folder = build.folder
+    text = build.text(module)
     pinned = (
         folder.text(".java-version"),
         first_group(r"^java=(\S+)", folder.text(".sdkmanrc")),
@@ -344,7 +348,8 @@ def _named_release(build: _Build, module: str) -> int:
 
 def _java_release(build: _Build, module: str, named: int) -> int:
     """Return the ``named`` release if there are images for it, and otherwise the next long-term one."""
-    folder, text = build.folder, build.text(module)
+    folder = build.folder
+    text = build.text(module)
     boot = first_group(r"""(?:starter-parent</artifactId>\s*<version>|\.boot["')]+ version ["'])([0-9])""", text)
     wanted = max(17 * (boot >= "3"), named)
     if not wanted:
@@ -357,7 +362,8 @@ def _java_release(build: _Build, module: str, named: int) -> int:
 
 
 def _port_instructions(build: _Build, module: str) -> tuple[str, str]:
-    text, resources = build.text(module), f"{module}/src/main/resources/application"
+    text = build.text(module)
+    resources = f"{module}/src/main/resources/application"
     settings = "\n".join(build.folder.text(f"{resources}.{suffix}") for suffix in ("properties", "yml", "yaml"))
     key = r"^(?:(?:server|quarkus\.http)\.port\s*[=:]|server:\n(?:[ \t].*\n|\n)*?[ \t]{1,4}port:)"
     port = int(first_group(key + r"""[ \t"']*(?:\$\{[\w.]+:)?([0-9]{2,5})\b""", settings) or 8080)

@@ -67,9 +67,12 @@ def check(folder: Folder) -> None:
 
 
 def generate(folder: Folder, target: str) -> GeneratedDockerfile:
-    root, packages = Package(folder), applications(folder)
+    root = Package(folder)
+    packages = applications(folder)
     package = packages[choose_program(packages, target, folder.path.name)]
-    start, manager, major = package.start(), _manager(root), root.node_major()
+    start = package.start()
+    manager = _manager(root)
+    major = root.node_major()
     assert start is not None
     tools = _global_tools(root, package, start, manager)
     needs_all = _installs_from_sources(root) or manager.env
@@ -123,7 +126,8 @@ def _manager(root: Package) -> _Manager:
 
     It is installed from the npm registry, which a company mirrors, and not by Corepack, which newer images lack.
     """
-    folder, declared = root.root, root.field("packageManager")
+    folder = root.root
+    declared = root.field("packageManager")
     version = first_group(r"^(?:pnpm|yarn)@([0-9]+(?:\.[0-9]+)*)", declared)
     lock = folder.first(*_LOCK_FILES)
     name = first_group(r"^(npm|pnpm|yarn)@", declared) or _LOCK_FILES.get(lock, "")
@@ -155,7 +159,8 @@ def _global_tools(root: Package, package: Package, start: Start, manager: _Manag
 
 def _libraries_to_build(root: Package, package: Package) -> list[str]:
     """Return the folders of the workspace's packages that ``package`` needs and that have a build, in their order."""
-    members, ordered = {member.field("name"): member for member in root.members()}, []
+    members = {member.field("name"): member for member in root.members()}
+    ordered = []
 
     def visit(user: Package) -> None:
         for library in [members.pop(name) for name in user.dependencies if name in members]:

@@ -114,7 +114,8 @@ class Package:
 
     def start(self) -> Start | None:
         """Choose how to start the package, preferring what runs its sources, since edits then need no build."""
-        start, has_build = self.expanded("start"), "build" in self.scripts
+        start = self.expanded("start")
+        has_build = "build" in self.scripts
         if _NO_SERVER.search(start or self.expanded("dev")):
             return None
         is_own_server = bool(_RUNS_SOURCES.search(start)) and not _OUTPUT.search(start) and bool(self.named_file(start))
@@ -192,7 +193,8 @@ def _allows(version_range: str, major: int) -> bool:
     """Whether one of npm's version ranges includes the newest release of a major version."""
 
     def satisfies(operator: str, number: str, rest: str) -> bool:
-        bound, is_whole = int(number), not rest.strip(".0x*")
+        bound = int(number)
+        is_whole = not rest.strip(".0x*")
         below = major < bound or (major == bound and (operator == "<=" or not is_whole))
         return major >= bound if operator.startswith(">") else below if operator.startswith("<") else major == bound
 

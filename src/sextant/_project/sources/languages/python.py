@@ -75,7 +75,8 @@ def generate(folder: Folder, _target: str) -> GeneratedDockerfile:
     project = _project(folder)
     version, reason = _image_version(folder, project)
     project.python_version = version
-    command, texts = _command(project), project.requirement_files()
+    command = _command(project)
+    texts = project.requirement_files()
     search_path = APP + f":{APP}/src" * (folder.path / "src").is_dir()
     needs_all = bool(project.local_requirements())
     text = lines(
@@ -145,11 +146,13 @@ def _named_version(folder: Folder) -> tuple[str, str]:
 
 def _fitting_version(project: PythonProject) -> tuple[str, str]:
     """Return the version nearest to Sextant's own that the project allows and its pinned packages were released for."""
-    newest, reason = _NEWEST_MINOR, ""
+    newest = _NEWEST_MINOR
+    reason = ""
     for name, releases in _FIRST_RELEASES.items():
         lacking = (minor for minor, first in enumerate(releases.split(), 8) if project.is_held_below(name, first))
         if (minor := next(lacking, _NEWEST_MINOR + 1) - 1) < newest:
-            newest, reason = minor, f"{name}{project.specifiers()[name]} is not made for a newer one"
+            newest = minor
+            reason = f"{name}{project.specifiers()[name]} is not made for a newer one"
     if project.is_held_below("django", "1.11.17"):
         newest = 6
     wanted = str(project.metadata.get("requires-python", ""))

@@ -72,7 +72,8 @@ def choose_program(folders: Collection[str], wanted: str, project: str, servers:
         if not matches:
             raise DevError(f"--target {wanted} names no program (valid values: {', '.join(sorted(folders))})")
         return matches[0]
-    names, serving = (project.lower(), *_SERVER_NAMES), set(servers)
+    names = (project.lower(), *_SERVER_NAMES)
+    serving = set(servers)
 
     def rank(folder: str) -> tuple[bool, bool, int, str]:
         words = [(leaf := posixpath.basename(folder).lower()), *re.split(r"[-_]", leaf)]
