@@ -32,7 +32,10 @@ def interrupting() -> contextlib.AbstractContextManager[None]:
 def forwarding(
     send: Callable[[signal.Signals], object], *, kills_at_third: bool = False
 ) -> contextlib.AbstractContextManager[None]:
-    """``send`` on the signals that would end this process. A container's first process may ignore all but SIGKILL."""
+    """Pass the signals that would end this process to ``send``.
+
+    A container's first process may ignore all but SIGKILL.
+    """
     endings = itertools.count(1)
 
     def forward(number: int) -> None:

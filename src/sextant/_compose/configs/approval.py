@@ -126,7 +126,10 @@ def _foreign_volumes(service: ServicePlan, engine: Engine, owners: Mapping[str, 
 
 
 def _refuse_disguised_host_network(service: ServicePlan, plan: ProjectPlan, engine: Engine) -> None:
-    """The engine finds a network by the start of its ID too, which would get around the approval of ``host``."""
+    """Refuse a network whose name is the start of the host network's ID.
+
+    The engine finds a network by the start of its ID too, which would get around the approval of ``host``.
+    """
     names = [plan.networks[key].name for key in service.networks] or [service.host_config["NetworkMode"]]
     for name in (name for name in names if not name.strip("0123456789abcdef")):
         with ignoring(HTTPStatus.NOT_FOUND):

@@ -187,7 +187,10 @@ def plan_bind(draft: Draft, mount: JSONObject) -> None:
 
 
 def _ask_for_path(draft: Draft, source: Path, *, is_writable: bool) -> None:
-    """The project's own folder needs approval if it holds credentials, and under ``--strict`` if it is written."""
+    """Ask for the approval of a mounted path, if it needs one.
+
+    The project's own folder needs approval if it holds credentials, and under ``--strict`` if it is written.
+    """
     place = draft.plan.place
     root = rules.mount_root(source, draft.boundary)
     is_project = root == draft.boundary.root

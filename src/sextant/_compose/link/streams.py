@@ -48,7 +48,10 @@ class LogsOptions(HistoryOptions):
 
 
 def logs(settings: Settings, options: LogsOptions) -> None:
-    """Unlike ``compose logs``, this prints no names, keeps standard error apart, and ends with the present run."""
+    """Print one container's log.
+
+    Unlike ``compose logs``, this prints no names, keeps standard error apart, and ends with the present run.
+    """
     history = options.history()
     with _found(settings, options.container) as (backend, container):
         if isinstance(backend, WorkloadBackend):

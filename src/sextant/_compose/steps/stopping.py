@@ -22,7 +22,10 @@ def stop_services(backend: Lifecycle[C], services: Sequence[Service[C]], grace_s
 def stop_and_remove(
     backend: Lifecycle[C], services: Sequence[Service[C]], grace_seconds: int | None, *, with_volumes: bool = False
 ) -> None:
-    """``with_volumes`` also deletes the anonymous volumes. As in Compose, those of orphans are spared."""
+    """Stop and remove services, each before those that it depends on.
+
+    ``with_volumes`` also deletes the anonymous volumes. As in Compose, those of orphans are spared.
+    """
 
     def take_away(service: Service[C]) -> None:
         _stop(backend, service, grace_seconds)

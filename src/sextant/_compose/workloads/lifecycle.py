@@ -149,7 +149,10 @@ class WorkloadLifecycle:
 
 
 def _newest(namesakes: Sequence[ProjectService]) -> ProjectService:
-    """A Job and a Deployment share a name until the one that the project no longer has is pruned."""
+    """Return the workload that was created last.
+
+    A Job and a Deployment share a name until the one that the project no longer has is pruned.
+    """
     return max(reversed(namesakes), key=lambda service: meta.creation_timestamp(service.workload) or "")
 
 

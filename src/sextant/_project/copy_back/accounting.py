@@ -86,7 +86,10 @@ class Accountant:
         return Survey(listing, items, gaps)
 
     def _outcomes(self, listing: Listing, parts: Collection[str]) -> dict[str, Outcome]:
-        """The ``parts`` of a database share its outcome, and have none of their own."""
+        """Return the outcome of each file.
+
+        The ``parts`` of a database share its outcome, and have none of their own.
+        """
         logged = {part.rpartition("-")[0] for part in parts}
         return {
             name: self.outcome(name, listing)

@@ -114,6 +114,9 @@ def is_published(directory: Path, name: str) -> bool:
 
 
 def _git_directory(root: Path) -> Path:
-    """In a submodule or a linked work tree, ``.git`` is a file that names the directory."""
+    """Return a repository's Git directory.
+
+    In a submodule or a linked work tree, ``.git`` is a file that names the directory.
+    """
     link = re.match(r"gitdir: ([^\r\n]+)", text_of(root / ".git"))
     return root / (link[1] if link else ".git")
