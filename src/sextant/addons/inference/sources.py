@@ -5,11 +5,9 @@ import contextlib
 import itertools
 import logging
 import os
-import stat
-from asyncio.subprocess import DEVNULL, PIPE
+from asyncio.subprocess import DEVNULL, PIPE, Process
 from pathlib import Path
-from typing import Any, BinaryIO
-from weakref import WeakValueDictionary
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -17,76 +15,20 @@ from sextant.addons.inference.catalogue import Catalogue, Prediction
 from sextant.addons.inference.config import Source
 from sextant.addons.inference.errors import InferenceError
 from sextant.addons.inference.frames import FramePipeline, FrameQueue
+from sextant.addons.inference.results_file import ResultsFile
 from sextant.addons.inference.stage import StageQueue
 from sextant.addons.inference.stats import SourceStats
 from sextant.addons.inference.tensors import TensorType, from_raw
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import timeout
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.programs import started_program
 from sextant.wasm.guest import Module
 
-RESTART_SECONDS, MAX_RESTART_SECONDS = 0.5, 30.0
-
-_TURNS: WeakValueDictionary[tuple[int, int], asyncio.Lock] = WeakValueDictionary()
-"""By device and inode, the lock that keeps the lines of sources that share a pipe apart."""
+RESTART_SECONDS = 0.5
+MAX_RESTART_SECONDS = 30.0
 
 logger = logging.getLogger("sextant.inference")
-
-
-class ResultsFile:
-    """An append-only file of predictions, rotated by size. Pipes, devices and symlinks are never rotated.
-
-    Lines for a pipe wait for ``flush``, so a slow reader holds up only the sources that write to it.
-    """
-
-    def __init__(self, path: Path, max_bytes: int) -> None:
-        self._path = path
-        self._file = self._open()
-        self._max_bytes = max_bytes if path.is_file() and not path.is_symlink() else 0
-        status = os.fstat(self._file.fileno())
-        self._is_pipe = stat.S_ISFIFO(status.st_mode)
-        self._turn = _TURNS.setdefault((status.st_dev, status.st_ino), asyncio.Lock())
-        self._unsent = bytearray()
-        os.set_blocking(self._file.fileno(), not self._is_pipe)
-
-    def _open(self) -> BinaryIO:
-        # a named pipe without a reader must be an error, or it would stop the whole server
-        descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o600)
-        return os.fdopen(descriptor, "wb")
-
-    def write(self, line: bytes) -> None:
-        if self._is_pipe:
-            self._unsent += line
-            return
-        self._file.write(line)
-        self._file.flush()
-        if 0 < self._max_bytes <= (written := os.fstat(self._file.fileno())).st_size:
-            self._file.close()
-            with contextlib.suppress(FileNotFoundError):  # its reader has taken it away
-                if os.path.samestat(written, self._path.stat()):  # else another source has rotated it already
-                    self._path.replace(f"{self._path}.1")
-            self._file = self._open()
-
-    async def flush(self) -> None:
-        """Wait until a pipe has taken all lines."""
-        if not self._unsent:
-            return
-        loop, descriptor, has_room = asyncio.get_running_loop(), self._file.fileno(), asyncio.Event()
-        async with self._turn:
-            while self._unsent:
-                try:
-                    del self._unsent[: os.write(descriptor, self._unsent)]
-                except BlockingIOError:
-                    has_room.clear()
-                    loop.add_writer(descriptor, has_room.set)
-                    try:
-                        await has_room.wait()
-                    finally:
-                        loop.remove_writer(descriptor)
-
-    def close(self) -> None:
-        self._file.close()
 
 
 class SilenceError(InferenceError):
@@ -102,12 +44,15 @@ async def keep_source_running(
     """
     backoff = Backoff(RESTART_SECONDS, MAX_RESTART_SECONDS)
     while True:
-        frames, started = stats.frames, catalogue.clock.monotonic()
-        reason, cause = "ended", f"{source.command[0]} ended"
+        frames = stats.frames
+        started = catalogue.clock.monotonic()
+        reason = "ended"
+        cause = f"{source.command[0]} ended"
         try:
             await run_source(source, catalogue, stats, module)
         except* (SextantError, OSError) as errors:
-            reason, cause = "silent" if errors.subgroup(SilenceError) else "failed", one_sentence(errors)
+            reason = "silent" if errors.subgroup(SilenceError) else "failed"
+            cause = one_sentence(errors)
         stats.is_up = False
         if reason == "ended" and source.restart == "on-failure":
             logger.info("source %s: %s after %d frames", stats.name, cause, stats.frames)
@@ -116,7 +61,8 @@ async def keep_source_running(
         if stats.frames > frames and not has_failed_early:
             backoff.reset()
         stats.restarts[reason] += 1
-        stats.problem, pause = cause, backoff.next()
+        stats.problem = cause
+        pause = backoff.next()
         logger.warning("source %s: %s; restarting in %.1f s", stats.name, cause, pause)
         await catalogue.clock.sleep(pause)
 
@@ -130,35 +76,63 @@ async def run_source(
     """
     stats = stats or SourceStats(source.name or source.model)
     declared = frame_type(source, catalogue)
-    dtype, count = declared.layout()
-    size, clock, silence = count * dtype.itemsize, catalogue.clock, source.silence_seconds or None
+    size = _frame_bytes(declared)
     with contextlib.closing(ResultsFile(Path(source.results), source.results_max_bytes)) as results:
         frames = _pipeline(source, catalogue, results, stats, module)
         frames.numbers = itertools.count(stats.frames)
         frames.flush = results.flush
         program = started_program(*source.command, own_group=True, limit=size, stdin=DEVNULL, stdout=PIPE)
         async with program as process, asyncio.TaskGroup() as group:
-            assert process.stdout is not None
-            worker, code, left = group.create_task(frames.run()), None, 0
-            try:
-                while code is None:
-                    async with timeout(clock, silence):
-                        try:
-                            data = await process.stdout.readexactly(size)
-                        except asyncio.IncompleteReadError as end:
-                            left, code = len(end.partial), await process.wait()
-                            continue
-                    frames.offer({declared.name: from_raw(declared, data)})
-                    stats.frames += 1
-                    stats.is_up, stats.problem, stats.last_frame = True, "", clock.now()
-            except TimeoutError:
-                stats.is_up = False
+            worker = group.create_task(frames.run())
+            ending = await _feed(process, declared, frames, stats, catalogue.clock, source.silence_seconds or None)
             await frames.drain()
             worker.cancel()
-    if code is None:
-        raise SilenceError(f"{source.command[0]} gave no frame for {silence:g} s")
-    if code or left:
-        raise InferenceError(f"{source.command[0]} ended with code {code}, {left} bytes into a frame of {size}")
+    name = source.command[0]
+    if ending is None:
+        raise SilenceError(f"{name} gave no frame for {source.silence_seconds:g} s")
+    if ending.code or ending.partial_bytes:
+        raise InferenceError(
+            f"{name} ended with code {ending.code}, {ending.partial_bytes} bytes into a frame of {size}"
+        )
+
+
+class _Ending(NamedTuple):
+    code: int
+    partial_bytes: int
+    """How much of a last, incomplete frame the program wrote."""
+
+
+def _frame_bytes(declared: TensorType) -> int:
+    dtype, count = declared.layout()
+    return count * dtype.itemsize
+
+
+async def _feed(
+    process: Process,
+    declared: TensorType,
+    frames: FramePipeline[Any],
+    stats: SourceStats,
+    clock: Clock,
+    silence_seconds: float | None,
+) -> _Ending | None:
+    """Offer a program's frames to the pipeline until it exits. Return None if it falls silent first."""
+    assert process.stdout is not None
+    size = _frame_bytes(declared)
+    try:
+        while True:
+            async with timeout(clock, silence_seconds):
+                try:
+                    data = await process.stdout.readexactly(size)
+                except asyncio.IncompleteReadError as end:
+                    return _Ending(await process.wait(), len(end.partial))
+            frames.offer({declared.name: from_raw(declared, data)})
+            stats.frames += 1
+            stats.is_up = True
+            stats.problem = ""
+            stats.last_frame = clock.now()
+    except TimeoutError:
+        stats.is_up = False
+        return None
 
 
 def _pipeline(

@@ -23,9 +23,12 @@ NOT_RUNNING = "is not running: 'sextant compose up' starts it, or says why it ca
 
 
 async def implied_project(session: Session) -> ObjectRef | None:
-    """Return the folder's project if ``sextant compose`` runs it. Beside ``dev``, no argument means the cluster."""
+    """Return the project that a command without arguments is about, or None for the whole cluster.
+
+    It is the folder's project if ``sextant compose`` runs it. A project that ``dev`` runs is not implied.
+    """
     records = projects_here(await readable_records(session))
-    if len(records) == 1 and any(annotation(obj, EXACT_ANNOTATION) for obj in await _fronts(session, records[0])):
+    if len(records) == 1 and any(annotation(obj, EXACT_ANNOTATION) for obj in await _services_of(session, records[0])):
         return ObjectRef(PROJECT_KIND, records[0].namespace, records[0].name)
     return None
 
@@ -37,7 +40,10 @@ async def implied_namespace(session: Session) -> str:
 
 
 async def is_deployed(session: Session, record: Record) -> bool:
-    return bool(await _fronts(session, record) or await list_services(session.client, record.name, record.namespace))
+    """Whether a project has services in the cluster, as containers or as workloads."""
+    return bool(
+        await _services_of(session, record) or await list_services(session.client, record.name, record.namespace)
+    )
 
 
 async def named_target(session: Session, name: str) -> ObjectRef:
@@ -46,15 +52,27 @@ async def named_target(session: Session, name: str) -> ObjectRef:
         return await _in_project(session, name)
     except click.UsageError:
         with suppress_status(403):
-            listed = await session.client.list(PODS, selection=Selection(labels=f"{CONTAINER_LABEL},!{PROJECT_LABEL}"))
-            for pod in listed["items"] or ():
-                if (state := state_of(pod)) and state.name == name and not state.is_earlier_run:
-                    return ObjectRef("Pod", pod["metadata"]["namespace"], pod["metadata"]["name"])
-            refusals = await session.client.list(replace(EVENTS, group=""), selection=Selection(labels=CONTAINER_LABEL))
-            for event in refusals["items"] or ():
-                if (state := state_of(event)) and state.name == name:
-                    return ObjectRef.named_by(event["involvedObject"])
+            if found := await _container_pod(session, name) or await _refused_container(session, name):
+                return found
         raise
+
+
+async def _container_pod(session: Session, name: str) -> ObjectRef | None:
+    """Return the pod of the current run of a container that belongs to no project."""
+    listed = await session.client.list(PODS, selection=Selection(labels=f"{CONTAINER_LABEL},!{PROJECT_LABEL}"))
+    for pod in listed["items"] or ():
+        if (state := state_of(pod)) and state.name == name and not state.is_earlier_run:
+            return ObjectRef("Pod", pod["metadata"]["namespace"], pod["metadata"]["name"])
+    return None
+
+
+async def _refused_container(session: Session, name: str) -> ObjectRef | None:
+    """Return the subject of the event that records why a container got no pod."""
+    refusals = await session.client.list(replace(EVENTS, group=""), selection=Selection(labels=CONTAINER_LABEL))
+    for event in refusals["items"] or ():
+        if (state := state_of(event)) and state.name == name:
+            return ObjectRef.named_by(event["involvedObject"])
+    return None
 
 
 async def _in_project(session: Session, name: str) -> ObjectRef:
@@ -66,7 +84,7 @@ async def _in_project(session: Session, name: str) -> ObjectRef:
         return ObjectRef(PROJECT_KIND, record.namespace, record.name)
     if name == ".":
         return ObjectRef("Namespace", "", record.namespace)
-    known = {key: obj for obj in await _fronts(session, record) if (key := annotation(obj, SERVICE_ANNOTATION))}
+    known = {key: obj for obj in await _services_of(session, record) if (key := annotation(obj, SERVICE_ANNOTATION))}
     known |= {one.name: one.workload for one in await list_services(session.client, record.name, record.namespace)}
     if name not in known:
         raise click.UsageError(f"the project {record.name} has no service {name!r}, only {listing(sorted(known), 20)}")
@@ -74,6 +92,7 @@ async def _in_project(session: Session, name: str) -> ObjectRef:
 
 
 async def _one_project(session: Session, name: str) -> Record:
+    """Return the only project of this folder or of ``-n``. ``name`` is the argument to quote in an error."""
     records = await readable_records(session)
     if session.is_namespace_given:
         records = [record for record in records if record.namespace == session.namespace]
@@ -87,7 +106,8 @@ async def _one_project(session: Session, name: str) -> Record:
     return found[0]
 
 
-async def _fronts(session: Session, record: Record) -> list[JSONObject]:
+async def _services_of(session: Session, record: Record) -> list[JSONObject]:
+    """Return the Services of a project."""
     selection = Selection(labels=f"{PROJECT_LABEL}={record.name}")
     listed = await session.client.list(SERVICES, record.namespace, selection=selection)
     return [obj | {"kind": "Service"} for obj in listed["items"] or ()]

@@ -1,8 +1,8 @@
 """Generates a gateway proxy's listeners and routes from Istio Gateways, Gateway API Gateways and Ingresses."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
-from typing import Final
+from typing import Final, NamedTuple
 
 from sextant.api._ingress_annotations import LOCALHOST_SERVICE
 from sextant.foundation.jsonio import JSONMapping
@@ -210,51 +210,84 @@ def _server_sockets(layout: _Layout, gateway: Config, server: JSONMapping) -> li
     return [(socket[0], target) for target in sorted(targets)]
 
 
-def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, socket: tuple[str, int], field: str) -> None:
-    world, proxy, port = layout.world, layout.proxy, istio_port(server["port"])
-    protocol = server["port"]["protocol"].upper()
-    mode = server.get("tls", {}).get("mode", "PASSTHROUGH")
-    names = tuple(split_scoped(text, "")[1] for text in server["hosts"])
-    terminates = "PASSTHROUGH" not in mode
-    is_http = port.protocol.may_be_http or (protocol == "HTTPS" and terminates)
-    transport = tls.terminating(world, proxy, server["tls"], is_http=is_http) if terminates else None
-    context = RouteContext(world, proxy, port.number, f"{gateway.namespace}/{gateway.name}", terminates)
-    bound = [
-        (virtual_service, admitted_hosts(gateway, server, virtual_service.namespace, hosts_of(world, virtual_service)))
-        for virtual_service in virtual_services(world, proxy, context.gateway)
-    ]
-    bound = [(config, layout.hosts_open_to(config.namespace, hosts)) for config, hosts in bound]
+class _Server(NamedTuple):
+    """One server of an Istio Gateway, on one of its sockets."""
+
+    gateway: Config
+    spec: JSONMapping
+    socket: tuple[str, int]
+    context: RouteContext
+    terminates_tls: bool
+    transport: Extension | None
+    bound: list[tuple[Config, Sequence[str]]]
+    """The VirtualServices that are bound to it, each with the hosts that it may serve there."""
+
+
+def _add_server(layout: _Layout, gateway: Config, spec: JSONMapping, socket: tuple[str, int], field: str) -> None:
+    """Add a Gateway's server to the layout, as an HTTP server or as forwarded connections."""
+    world = layout.world
+    port = istio_port(spec["port"])
+    terminates = "PASSTHROUGH" not in spec.get("tls", {}).get("mode", "PASSTHROUGH")
+    is_http = port.protocol.may_be_http or (spec["port"]["protocol"].upper() == "HTTPS" and terminates)
+    transport = tls.terminating(world, layout.proxy, spec["tls"], is_http=is_http) if terminates else None
+    context = RouteContext(world, layout.proxy, port.number, f"{gateway.namespace}/{gateway.name}", terminates)
+    bound: list[tuple[Config, Sequence[str]]] = []
+    for config in virtual_services(world, layout.proxy, context.gateway):
+        admitted = admitted_hosts(gateway, spec, config.namespace, hosts_of(world, config))
+        bound.append((config, layout.hosts_open_to(config.namespace, admitted)))
+    server = _Server(gateway, spec, socket, context, terminates, transport, bound)
     if is_http:
-        if terminates and not (names := layout.names_open_to(gateway.namespace, socket, names)):
+        _add_http_server(layout, server, field)
+    else:
+        _add_forwarding_server(layout, server)
+
+
+def _add_http_server(layout: _Layout, server: _Server, field: str) -> None:
+    """Add a server's filter chain, and the routes of its VirtualServices."""
+    gateway = server.gateway
+    socket = server.socket
+    port = istio_port(server.spec["port"])
+    names = tuple(split_scoped(text, "")[1] for text in server.spec["hosts"])
+    bound = server.bound
+    chain: FilterChain = {}
+    if server.terminates_tls:
+        names = layout.names_open_to(gateway.namespace, socket, names)
+        if not names:
             return
-        if not terminates:
-            names = layout.routes_open_to(gateway.namespace, socket, names)
-            bound = [(config, [*layout.routes_open_to(config.namespace, socket, hosts)]) for config, hosts in bound]
-        name = (
-            f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}" if terminates else f"http.{socket[1]}"
-        )
-        name += f".{server['bind']}" if "bind" in server else ""
-        secure: FilterChain = {
+        name = f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}"
+        chain = {
             "filter_chain_match": {"server_names": names},
-            "transport_socket": transport,
+            "transport_socket": server.transport,
             "metadata": provenance(gateway, field),
         }
-        layout.add_http(socket, name, secure if terminates else {}, is_grpc_web=port.is_grpc_web)
-        for config, hosts in bound:
-            _merge_routes(layout, name, port.number, hosts, http_routes(context, config))
-        if server.get("tls", {}).get("httpsRedirect"):
-            for host in (*names, *(host for _, hosts in bound for host in hosts)):
-                layout.host(name, host, port.number)["require_tls"] = "ALL"
     else:
-        section = "tls" if protocol in ("TLS", "HTTPS") and not terminates else "tcp"
-        for config, hosts in bound:
-            for where in forwardings(context, config, section) if hosts else ():
-                asked = admitted_hosts(gateway, server, config.namespace, where.server_names)
-                wanted = hosts if terminates else asked
-                granted = layout.names_open_to(config.namespace, socket, wanted)
-                if granted or (section == "tcp" and not wanted):
-                    # Istio's gateways ignore subnets too. Envoy would match them before another chain's server name.
-                    layout.add_tcp(socket, where._replace(server_names=granted, subnets=()), transport)
+        names = layout.routes_open_to(gateway.namespace, socket, names)
+        bound = [(config, layout.routes_open_to(config.namespace, socket, hosts)) for config, hosts in bound]
+        name = f"http.{socket[1]}"
+    if "bind" in server.spec:
+        name += f".{server.spec['bind']}"
+    layout.add_http(socket, name, chain, is_grpc_web=port.is_grpc_web)
+    for config, hosts in bound:
+        _merge_routes(layout, name, port.number, hosts, http_routes(server.context, config))
+    if server.spec.get("tls", {}).get("httpsRedirect"):
+        for host in (*names, *(host for _, hosts in bound for host in hosts)):
+            layout.host(name, host, port.number)["require_tls"] = "ALL"
+
+
+def _add_forwarding_server(layout: _Layout, server: _Server) -> None:
+    """Add a filter chain for each TCP or TLS route of a server's VirtualServices."""
+    is_tls = server.spec["port"]["protocol"].upper() in ("TLS", "HTTPS")
+    section = "tls" if is_tls and not server.terminates_tls else "tcp"
+    for config, hosts in server.bound:
+        if not hosts:
+            continue
+        for where in forwardings(server.context, config, section):
+            asked = admitted_hosts(server.gateway, server.spec, config.namespace, where.server_names)
+            wanted = hosts if server.terminates_tls else asked
+            granted = layout.names_open_to(config.namespace, server.socket, wanted)
+            if granted or (section == "tcp" and not wanted):
+                # Istio's gateways ignore subnets too. Envoy would match them before another chain's server name.
+                layout.add_tcp(server.socket, where._replace(server_names=granted, subnets=()), server.transport)
 
 
 def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[Route]) -> None:
@@ -262,21 +295,34 @@ def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], r
 
     They are merged with the routes of other VirtualServices for the same host, with catch-all routes last.
     """
-    for domain in hosts if routes else ():
+    if not routes:
+        return
+    for domain in hosts:
         host = layout.host(name, domain, port)
         joined = {repr(route): route for route in (*host["routes"], *routes)}
         host["routes"] = sorted(joined.values(), key=takes_everything)
 
 
+def _names_by_chain(hosts: Collection[str]) -> Iterator[list[str]]:
+    """Yield the server names of each filter chain of a certificate: its named hosts, and then ``*`` alone.
+
+    A chain for any name cannot list names, and the named hosts must not fall to another certificate's wildcard.
+    """
+    if named := [host for host in hosts if host != "*"]:
+        yield named
+    if "*" in hosts:
+        yield ["*"]
+
+
 def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
-    world, proxy = layout.world, layout.proxy
+    world = layout.world
+    proxy = layout.proxy
     tables = {80: f"http.{layout.socket(80)[1]}"}
     layout.add_http(layout.socket(80), tables[80], {})
     for secret, hosts in certificates(world).items():
         tables[443] = "https.443.istio-autogenerated-k8s-ingress"
         transport = tls.for_ingress(world, *secret)
-        # a chain for any name cannot list names, and these must not fall to another certificate's wildcard
-        for names in filter(None, ([host for host in hosts if host != "*"], ["*"] * ("*" in hosts))):
+        for names in _names_by_chain(hosts):
             secure: FilterChain = {"filter_chain_match": {"server_names": names}, "transport_socket": transport}
             layout.add_http(layout.socket(443), tables[443], secure)
     for port, name in tables.items():
@@ -312,12 +358,11 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
 
     ``neighbours`` are the hostnames of the listeners on the same port. Each host is served by the most specific one.
     """
-    world, owner = layout.world, listener.owner
-    socket, transport, routes = (
-        layout.socket(listener.port),
-        _listener_transport(layout, listener),
-        listener_routes(world, listener),
-    )
+    world = layout.world
+    owner = listener.owner
+    socket = layout.socket(listener.port)
+    transport = _listener_transport(layout, listener)
+    routes = listener_routes(world, listener)
     narrower = [other for other in neighbours if specificity(other) > specificity(listener.hostname)]
     claims = [
         (host, route)
@@ -351,7 +396,9 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
         for _, equals in groupby((claim for claim in claims if covers(claim[0], domain)), key=lambda claim: claim[0]):
             layout.host(name, domain, listener.port)["routes"] += ranked_routes(context, (route for _, route in equals))
         layout.host(name, domain, listener.port)
-    for domain in set(neighbours) - {listener.hostname} if transport else ():
+    if not transport:
+        return
+    for domain in set(neighbours) - {listener.hostname}:
         layout.host(name, domain, listener.port)["routes"] = [
             {"name": "misdirected", "match": EVERY_PATH, "direct_response": {"status": 421}}
         ]

@@ -352,24 +352,55 @@ class RequestParser(_Parser):
         )
 
 
+class AwaitedResponse:
+    """A response parser's record of the request that is not answered yet."""
+
+    __slots__ = ("_interim", "_method")
+
+    def __init__(self) -> None:
+        self._method: str | None = None
+        self._interim = 0
+
+    def expect(self, method: str) -> None:
+        self._method = method
+        self._interim = 0
+
+    def is_due(self, buffered: int) -> bool:
+        """Whether a response is awaited. If none is, any ``buffered`` bytes are a ``ProtocolError``."""
+        if self._method is None and buffered:
+            raise ProtocolError("reply without a request")
+        return self._method is not None
+
+    def skip_interim(self) -> None:
+        """Count a 1xx response, and raise ``ProtocolError`` if there are too many."""
+        self._interim += 1
+        if self._interim > _MAX_INTERIM_REPLIES:
+            raise ProtocolError("too many interim replies")
+
+    def finish(self) -> str:
+        """Note that the final response has come, and return the method of its request."""
+        method = self._method
+        assert method is not None
+        self._method = None
+        return method
+
+
 class ResponseParser(_Parser):
     """The HTTP/1.1 response parser. For each response it emits a ``ResponseHead``, chunks of the body, and ``END``.
 
     Call ``expect`` once per request. Interim responses (1xx other than 101) are skipped.
     """
 
-    __slots__ = ("_interim", "_method")
+    __slots__ = ("_awaited",)
     _parser: httptools.HttpResponseParser
 
     def __init__(self, limits: HeadLimits) -> None:
         super().__init__(limits)
-        self._method: str | None = None
-        self._interim = 0
+        self._awaited = AwaitedResponse()
 
     def expect(self, method: str) -> None:
         """Tell the parser the method of the request just sent, which determines whether the response has a body."""
-        self._method = method
-        self._interim = 0
+        self._awaited.expect(method)
 
     def next_event(self) -> ResponseHead | bytes | End | None:
         """Return the next event, or None if more input is needed.
@@ -380,17 +411,13 @@ class ResponseParser(_Parser):
         """
         if self._body is not None:
             return self._next_piece(self._body)
-        if self._method is None:
-            if self.buffered:
-                raise ProtocolError("reply without a request")
+        if not self._awaited.is_due(self.buffered):
             return None
         while (collector := self._next_collected()) is not None:
             status = self._parser.get_status_code()
             if status >= 200 or status == 101:
                 return self._response(status, collector)
-            self._interim += 1
-            if self._interim > _MAX_INTERIM_REPLIES:
-                raise ProtocolError("too many interim replies")
+            self._awaited.skip_interim()
         if self._eof:
             raise ProtocolError("connection closed before a reply")
         return None
@@ -402,12 +429,10 @@ class ResponseParser(_Parser):
         return collector.is_complete and self._parser.get_status_code() == 101
 
     def _response(self, status: int, collector: _Collector) -> ResponseHead:
-        assert self._method is not None
         headers = _decode(collector.fields)
         framing = _Framing(headers)
         is_http10 = _is_http10(self._parser.get_http_version())
-        self._body = _response_body(framing, self._method, status)
-        self._method = None
+        self._body = _response_body(framing, self._awaited.finish(), status)
         keep_alive = framing.keep_alive(is_http10=is_http10) and not isinstance(self._body, UntilCloseBody)
         return ResponseHead(status, headers, keep_alive, upgrade=status == 101)
 

@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from sextant.wire.http.chunked import END, Body, ChunkedBody, End, FixedBody, ProtocolError, UntilCloseBody
-from sextant.wire.http.h1 import ResponseHead
+from sextant.wire.http.h1 import AwaitedResponse, ResponseHead
 from sextant.wire.http.heads import may_have_body
 from sextant.wire.http.messages import Headers
 from sextant.wire.limits import HeadLimits
@@ -18,7 +18,6 @@ _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _STATUS_LINE: Final = re.compile(r"HTTP/([0-9]\.[0-9]) +([0-9]{3})(?: .*)?")
 _FIELD: Final = re.compile(r"([!#$%&'*+\-.^_`|~0-9A-Za-z][ !#$%&'*+\-.^_`|~0-9A-Za-z]*):([\t\x20-\x7e\x80-\xff]*)")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
-_MAX_INTERIM_RESPONSES: Final = 16
 
 
 class LenientResponseParser:
@@ -32,8 +31,7 @@ class LenientResponseParser:
         """How many buffered bytes are known not to begin the end of a head."""
         self._eof = False
         self._body: Body | None = None
-        self._method: str | None = None
-        self._interim = 0
+        self._awaited = AwaitedResponse()
 
     @property
     def buffered(self) -> int:
@@ -41,17 +39,19 @@ class LenientResponseParser:
         return len(self._data) - self._position - self._searched
 
     def expect(self, method: str) -> None:
-        self._method, self._interim = method, 0
+        self._awaited.expect(method)
 
     def receive(self, data: bytes) -> None:
-        self._data, self._position = self._data[self._position :] + data, 0
+        self._data = self._data[self._position :] + data
+        self._position = 0
 
     def receive_eof(self) -> None:
         self._eof = True
 
     def take_rest(self) -> bytes:
         rest = self._data[self._position :]
-        self._data, self._position = b"", 0
+        self._data = b""
+        self._position = 0
         return rest
 
     def next_event(self) -> ResponseHead | bytes | End | None:
@@ -63,19 +63,15 @@ class LenientResponseParser:
         """
         if self._body is not None:
             return self._next_piece(self._body)
-        if self._method is None:
-            if self.buffered:
-                raise ProtocolError("reply without a request")
+        if not self._awaited.is_due(self.buffered):
             return None
         while (text := self._next_head()) is not None:
             version, status, headers = _parse_head(text, self._limits.fields)
             if status // 100 != 1 or status == 101:
-                self._body, keep_alive = _framing(version, headers, has_body=may_have_body(self._method, status))
-                self._method = None
+                has_body = may_have_body(self._awaited.finish(), status)
+                self._body, keep_alive = _framing(version, headers, has_body=has_body)
                 return ResponseHead(status, headers, keep_alive, upgrade=status == 101)
-            self._interim += 1
-            if self._interim > _MAX_INTERIM_RESPONSES:
-                raise ProtocolError("too many interim replies")
+            self._awaited.skip_interim()
         if self._eof:
             raise ProtocolError("connection closed before a reply")
         return None
@@ -89,13 +85,15 @@ class LenientResponseParser:
         if end is None:
             self._searched = max(0, size - 2)
             return None
-        self._position, self._searched = end.end(), 0
+        self._position = end.end()
+        self._searched = 0
         return self._data[start : end.start()].decode("latin-1")
 
     def _next_piece(self, body: Body) -> bytes | End | None:
         piece, self._position = body.decode(self._data, self._position)
         if self._position == len(self._data):
-            self._data, self._position = b"", 0
+            self._data = b""
+            self._position = 0
         if piece is None and self._eof:
             if not body.at_eof():
                 raise ProtocolError("connection closed before the end of the body")

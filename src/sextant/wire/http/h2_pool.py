@@ -10,7 +10,7 @@ from sextant.wire.http.h2.frames import ErrorCode
 from sextant.wire.http.h2_client import H2ClientConnection
 from sextant.wire.http.memory import Signal
 from sextant.wire.http.messages import TransportError
-from sextant.wire.http.pool import CLOSE_SECONDS, Origin, dial
+from sextant.wire.http.pool import Origin, close_connections, dial
 from sextant.wire.http.sockets import chosen_protocol
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import H2_ALPN, ClientTLS, ReloadingClientContext
@@ -96,16 +96,7 @@ class H2Pool:
         """Close every connection."""
         self._is_closed = True
         self._changed.notify()
-        connections = list(self._all)
-        for connection in connections:
-            connection.close()
-        try:
-            async with asyncio.timeout(CLOSE_SECONDS):
-                for connection in connections:
-                    await connection.wait_lost()
-        except TimeoutError:
-            for connection in connections:
-                connection.abort()
+        await close_connections(list(self._all))
 
     def _retire_outdated(self) -> None:
         if self._context is not None:

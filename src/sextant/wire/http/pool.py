@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 from urllib.parse import urlsplit
 
 from sextant.foundation._platform.sockets import unix_family
@@ -192,16 +192,7 @@ class Pool:
     async def close(self) -> None:
         self._is_closed = True
         self._idle.clear()
-        connections = list(self._open)
-        for connection in connections:
-            connection.close()
-        try:
-            async with asyncio.timeout(CLOSE_SECONDS):
-                for connection in connections:
-                    await connection.wait_lost()
-        except TimeoutError:
-            for connection in connections:
-                connection.abort()
+        await close_connections(list(self._open))
 
     async def _open_connection(self) -> ClientConnection:
         context = self._context.current() if self._context else None
@@ -230,3 +221,24 @@ class Pool:
     def _check_open(self) -> None:
         if self._is_closed:
             raise TransportError("the client is closed", sent=False)
+
+
+class _Closable(Protocol):
+    def close(self) -> None: ...
+
+    def abort(self) -> None: ...
+
+    async def wait_lost(self) -> None: ...
+
+
+async def close_connections(connections: Sequence[_Closable]) -> None:
+    """Close connections in an orderly way, and abort them if that takes over ``CLOSE_SECONDS``."""
+    for connection in connections:
+        connection.close()
+    try:
+        async with asyncio.timeout(CLOSE_SECONDS):
+            for connection in connections:
+                await connection.wait_lost()
+    except TimeoutError:
+        for connection in connections:
+            connection.abort()
