@@ -163,7 +163,7 @@ class App:
 
     @property
     def file(self) -> str:
-        """Where it is defined: for a service, the names of its project's Compose files."""
+        """The place where the app is defined. For a service, that is the names of its project's Compose files."""
         if not self.is_compose:
             return self.worded("the options of docker run", str(self.ref))
         names = map(posixpath.basename, self._record.get("composeFiles", "").splitlines())

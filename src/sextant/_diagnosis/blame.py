@@ -43,7 +43,10 @@ def quoted_change(snapshot: Snapshot, finding: Finding, traits: Trait) -> Blame 
 
 
 def led_by(snapshot: Snapshot, finding: Finding, blame: Blame) -> Finding:
-    """Lead with the changed line, and advise to undo its change. A crash's other error leaves the headline."""
+    """Rewrite a finding so that it leads with the changed line, and advises to undo that change.
+
+    If a crash has an error about something else, that error leaves the headline.
+    """
     is_elsewhere = finding.rule == "crash" and not _has(finding.cause, blame.quote)
     symptom = finding.cause.partition(": ")[0] if is_elsewhere else finding.cause
     place, undo = f" of {subject_of(blame.change)}", undo_step(snapshot, blame.change, finding)

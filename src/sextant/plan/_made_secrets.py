@@ -43,7 +43,10 @@ def made_secret(obj: JSONObject) -> MadeSecret | None:
 
 
 def _external_keys(spec: JSONObject, template: JSONObject) -> set[str]:
-    """A template with contents replaces the fetched keys, unless it is merged with them."""
+    """Return the keys of the Secret that an ExternalSecret makes.
+
+    A template with contents replaces the fetched keys, unless it is merged with them.
+    """
     keys = set(_mapping(template, "data"))
     is_replaced = (keys or template.get("templateFrom")) and template.get("mergePolicy") != "Merge"
     if not is_replaced and isinstance(entries := spec.get("data"), list):

@@ -15,7 +15,10 @@ _TAKEN = r"already|another \w+ .{0,40}running|in use|exists|\b(pid|lock) ?file"
 
 
 def run_file(app: App, failure: Failure) -> Iterator[Finding]:
-    """Trust the files that were seen. Where none could be, a named one must be in a place that outlasts a run."""
+    """Explain a failure by a lock or PID file that an earlier run has left.
+
+    Trust the files that were seen. Where none could be, a named one must be in a place that outlasts a run.
+    """
     if not app.container.last_exit or not (failure.kind == "lock" or failure.says(_TAKEN)):
         return
     named = list(filter(RUN_FILE.search, failure.paths))

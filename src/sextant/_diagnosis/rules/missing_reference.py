@@ -40,7 +40,10 @@ def _certificate_for(snapshot: Snapshot, secret: ObjectRef) -> JSONObject | None
 
 
 def _check_reference(snapshot: Snapshot, pod: JSONObject, reference: Reference, messages: str) -> Iterator[Finding]:
-    """Trust the snapshot where it has the object, and otherwise what the kubelet or the scheduler has reported."""
+    """Yield a finding if an object or a key that a pod refers to is missing.
+
+    Trust the snapshot where it has the object, and otherwise what the kubelet or the scheduler has reported.
+    """
     target, key, owner = reference.target, reference.key, workload(snapshot, pod)
     obj, title = snapshot.find(target), f"{target.kind} {target.name}"
     usage = Evidence("spec", f"{owner} needs it for {reference.place}", owner)

@@ -40,7 +40,10 @@ class _Chart:
     wanted: dict[str, Stage] = field(default_factory=dict)
 
     def advance(self, stages: Mapping[str, Stage]) -> list[JSONObject]:
-        """If that hook is done, remove and return the objects up to the next one that has to be waited for."""
+        """Remove and return the objects that are due: those up to the next hook that has to be waited for.
+
+        None is due until the hook before them is done.
+        """
         due = []
         while self.rest and not _unmet(self.wanted, stages):
             due.append(self.rest.popleft())

@@ -115,7 +115,10 @@ class ReferenceFinder:
             )
 
     def _is_described(self, schema: JSONObject) -> bool:
-        """Below a field that a schema leaves free, such as a chart's values, the conventions need not hold."""
+        """Whether the schema gives a field a type, or there is no schema at all.
+
+        Below a field that a schema leaves free, such as a chart's values, the conventions need not hold.
+        """
         return not self._has_schema or bool(schema.get("type"))
 
     def _kind_of(self, stem: str) -> tuple[str, str | None]:

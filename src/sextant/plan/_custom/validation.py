@@ -70,7 +70,10 @@ class Validator:
 
 
 def _forget_faults(node: rules.RuleNode) -> None:
-    """A rule that does not compile is a defect of the schema, and not of the object."""
+    """Drop the compile errors of a schema's rules, at every depth.
+
+    A rule that does not compile is a defect of the schema, and not of the object.
+    """
     node.faults.clear()
     for inner in (*node.properties.values(), *node.others, *filter(None, [node.each])):
         _forget_faults(inner)

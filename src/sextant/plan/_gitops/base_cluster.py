@@ -145,7 +145,10 @@ class BaseCluster:
             await writer.apply(await writer.placed(outside.stand_in(ref, keys), OUTSIDE), OUTSIDE)
 
     def _name_lacking(self, refusal: Refusal) -> None:
-        """A refused object of the base is a gap if the commit edits, newly uses or may break it, or if it is a rule."""
+        """Report an object of the base commit that the copy has refused, as a gap or as a caveat.
+
+        It is a gap if the commit edits, newly uses or may break it, or if it is a rule.
+        """
         ref, edits = refusal.object, self._impact.edits
         is_near = any(edit.ref.namespace == ref.namespace or not ref.namespace for edit in edits)
         is_used = any(outside.needs_more(ref, edit.old, edit.new) for edit in edits if edit.new)

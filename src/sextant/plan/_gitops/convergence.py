@@ -96,7 +96,10 @@ class Convergence:
     # the rounds
 
     async def _follow_deleted_owners(self) -> None:
-        """Also an owner that goes with its namespace or with its own owner deletes its objects."""
+        """Delete the objects of deleted owners, until no further owner goes.
+
+        An owner may itself go with its namespace or with its own owner.
+        """
         await self._writer.copy.settle()
         while owners := [ref for ref in self._deleted if self._pruner.has_to_follow(ref)]:
             for ref in owners:
@@ -178,7 +181,10 @@ class Convergence:
         self._report(entry, is_new=is_new)
 
     def _report_fight_over_replicas(self, ref: ObjectRef, owner: ObjectRef, autoscaler: ObjectRef) -> None:
-        """The fight is old if the autoscaler had overruled the same number before the commit."""
+        """Report that an owner and an autoscaler keep overwriting a workload's replicas.
+
+        The fight is old if the autoscaler had overruled the same number before the commit.
+        """
         wanted = _replicas(self._declared[ref][0].obj)
         former = [_replicas(one.obj) for one in self._declared_before.get(ref, [])]
         is_old = former == [wanted] and _replicas(self._original.get(ref, {})) != wanted
@@ -188,14 +194,20 @@ class Convergence:
         self._applied.contested.add(ref)
 
     def _report_reversal(self, ref: ObjectRef, repairers: list[ObjectRef]) -> None:
-        """An owner that applies only once loses against one that corrects drift."""
+        """Report each new owner of an object whose writes one of the ``repairers`` undoes.
+
+        An owner that applies only once loses against one that corrects drift.
+        """
         for loser in filter(self._is_new, self._declared[ref]):
             if loser.outcome.policy.repairs != "edits" and loser.outcome.ref not in repairers:
                 message = f"{listing(repairers)} also declares it, and undoes what {loser.outcome.ref} applies"
                 self._report(Entry("setting", ref, message), is_new=True)
 
     def _report(self, rivalry: Entry, *, is_new: bool) -> None:
-        """Without a base commit, it is unknown whether the commit starts a rivalry."""
+        """Add a rivalry to the problems if it is new, or else to the existing ones.
+
+        Without a base commit, it is unknown whether the commit starts it, so it is only a note.
+        """
         if not self._base:
             self._applied.notes.append(rivalry)
         else:

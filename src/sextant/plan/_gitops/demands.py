@@ -97,7 +97,7 @@ def _requests(workload: JSONObject) -> dict[str, int]:
 
 
 def _with_requests(container: JSONObject) -> JSONObject:
-    """A limit stands for a request that is not given."""
+    """Return a container with only its resource requests. A limit stands for a request that is not given."""
     resources = container.get("resources") or {}
     return container | {"resources": {"requests": (resources.get("limits") or {}) | (resources.get("requests") or {})}}
 

@@ -81,7 +81,10 @@ class _Comparison:
             self._applied.not_checked.append(Unchecked(f"the upgrade of {ref}", reason, ref))
 
     def _report_failure(self, outcome: Outcome, before: Outcome | None) -> None:
-        """A new error in the owner's own files is a refusal. An old one, or a source that is out of reach, is a gap."""
+        """Report an owner that could not be rendered.
+
+        A new error in the owner's own files is a refusal. An old one, or a source that is out of reach, is a gap.
+        """
         reason = str(outcome.error)
         if isinstance(outcome.error, RenderError):
             is_new = not before or str(before.error) != reason
@@ -94,7 +97,10 @@ class _Comparison:
         self._applied.not_checked.append(UnknownDeployment.of(outcome.ref, reason))
 
     def _check_dropped_fields(self, outcome: Outcome, earlier: Rendered) -> None:
-        """A new unknown field of a written object may be a misspelt probe, limit or peer, which is then lost."""
+        """Add a gap for each new unknown field that a written object has lost.
+
+        Such a field may be a misspelt probe, limit or peer.
+        """
         former = {(self._ref_of(obj, outcome), path) for obj, path in earlier.dropped}
         present = {(self._ref_of(obj, outcome), path) for obj, path in outcome.rendered.dropped}
         for ref, path in sorted(present - former):
@@ -108,7 +114,7 @@ class _Comparison:
         report_shadowed(self._applied, self._writer, outcome.rendered.joined, former_text, outcome.policy.namespace)
 
     def _check_withheld(self, outcome: Outcome, earlier: Rendered) -> None:
-        """Each withheld object that the commit adds, changes or removes is a gap."""
+        """Add a gap for each withheld object that the commit adds, changes or removes."""
         present = outcome.rendered.withheld
         unchanged_keys = {one.key for one in earlier.withheld} & {one.key for one in present}
         latest: dict[ObjectRef, Withheld] = {}
@@ -136,7 +142,10 @@ class _Comparison:
                 self._report_absent_dependency(outcome.ref, needed)
 
     def _report_absent_dependency(self, ref: ObjectRef, needed: ObjectRef) -> None:
-        """It is a refusal only if it could not be among what was not read or not rendered."""
+        """Report that an owner waits for a dependency that was not found.
+
+        It is a refusal only if it could not be among what was not read or not rendered.
+        """
         message = f"it waits for {names([needed])}, which"
         resource = self._writer.kinds.any_version(needed.group, needed.kind)
         was_read = resource and self._writer.copy.snapshot.has_seen(resource, needed.namespace)
@@ -152,7 +161,10 @@ class _Comparison:
     # deleted owners
 
     def _unknown_deletions(self) -> Iterator[Unchecked]:
-        """Without a cluster, nothing tells which objects go with an owner that was not fully rendered."""
+        """Yield a gap for each deleted owner whose objects are not all known.
+
+        Without a cluster, nothing tells which objects go with an owner that was not fully rendered.
+        """
         if self._has_cluster:
             return
         for ref, before in self._base.items():
@@ -213,7 +225,10 @@ class _Comparison:
         return self._edits_named_by(text, reads_any_in=namespace if has_unknown_values else "")
 
     def _edits_named_by(self, text: str, reads_any_in: str = "") -> list[ObjectRef]:
-        """A Secret whose generated values are kept differs between the renderings, but is not written."""
+        """Return the objects that the commit edits and that ``text`` may refer to.
+
+        A Secret whose generated values are kept is left out: it differs between the renderings, but is not written.
+        """
         edited = self._impact.may_concern(text, reads_any_in)
         kept = {
             ref for ref in edited if ref.kind == "Secret" and self._writer.stored(ref)

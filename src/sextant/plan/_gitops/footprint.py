@@ -115,7 +115,10 @@ class Footprints:
         self._declared = cache(self._declarations)
 
     def of(self, owner: JSONObject, inputs: Iterable[JSONObject], *, reads_commit: bool) -> Footprint:
-        """``inputs`` are the objects that the owner refers to. A source that is not the commit may be made from it."""
+        """Return the footprint of an owner: the files that rendering it may read.
+
+        ``inputs`` are the objects that the owner refers to. A source that is not the commit may be made from it.
+        """
         settings, paths = _start(owner, list(inputs), reads_commit=reads_commit)
         texts, is_complete = self._reachable(paths)
         own_files = frozenset(texts)

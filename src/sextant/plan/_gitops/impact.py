@@ -85,7 +85,10 @@ def applies_to_others(ref: ObjectRef) -> bool:
 
 
 def objects_of(commit: Commit, kinds: Kinds) -> dict[ObjectRef, JSONObject]:
-    """One that is only created where it is absent, as a release's namespace is, yields to a declaration of it."""
+    """Return all objects that a commit renders, by reference.
+
+    An object that is only created where it is absent, as a release's namespace is, yields to a declaration of it.
+    """
     found: dict[ObjectRef, JSONObject] = {}
     for outcome in commit.values():
         for step in outcome.rendered.steps:

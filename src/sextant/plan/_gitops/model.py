@@ -181,7 +181,7 @@ class Scope(Protocol):
 
     @property
     def has_cluster(self) -> bool:
-        """False if the base commit stands for the cluster."""
+        """Whether there is a real cluster. Otherwise the base commit stands for it."""
 
     async def tree(self, url: str, revision: str) -> Path:
         """Return the files of a Git source: ``root`` for a branch of the planned repository."""

@@ -48,9 +48,10 @@ def judge(applied: Applied, head: Commit, base: Commit, impact: Impact, refused_
 
 
 def doubt_unexpanded(applied: Applied, head: Commit, impact: Impact, *, has_discovery: bool) -> None:
-    """A plug-in may expand the variables that the tool which renders in its place has left.
+    """Withdraw the refusals that may come from variables which a plug-in would have expanded.
 
-    With ``has_discovery``, a plug-in finds its Applications by their files, so it may render any of them.
+    The tool that renders in the plug-in's place leaves them as they are. With ``has_discovery``, a plug-in finds its
+    Applications by their files, so it may render any of them.
     """
     owners = {
         ref: one for ref, one in head.items() if uses_plugin(one.owner) or (has_discovery and ref.kind == "Application")

@@ -117,7 +117,7 @@ class Pruner:
 
     @cached_property
     def _declarers(self) -> dict[ObjectRef, ObjectRef]:
-        """By object, a Kustomization of the commit that applies it at every reconciliation."""
+        """Map each object to a Kustomization of the commit that applies it at every reconciliation."""
         declarers: dict[ObjectRef, ObjectRef] = {}
         for ref, outcome in self._head.items():
             if ref.kind == "Kustomization" and not outcome.policy.is_suspended:
@@ -131,7 +131,10 @@ class Pruner:
         return other if other != owner and ref not in self._writer.written else None
 
     def _name_shared(self, ref: ObjectRef, owner: ObjectRef, other: ObjectRef) -> None:
-        """Flux prunes an object only if it has the pruner's labels, which each Kustomization overwrites in its turn."""
+        """Note that ``owner`` may prune an object that ``other`` still declares.
+
+        Flux prunes an object only if it has the pruner's labels, which each Kustomization overwrites in its turn.
+        """
         message = f"{owner} deletes it if it was the last to apply it, and {other} then creates it again"
         advice = "Turn off its pruning in an earlier commit."
         self._applied.notes.append(Entry("deleted", ref, message, (advice,)))

@@ -180,7 +180,10 @@ def _has_items(items: list[Any], old: list[Any], shape: Any) -> bool:
 
 
 def _has_fields(value: JSONObject, old: JSONObject, shape: dict[str, Any]) -> bool:
-    """An unknown field may not go either, since a rule of the schema may ask for it."""
+    """Whether a mapping has the fields that ``shape`` requires, and each of its fields fits.
+
+    An unknown field may not go either, since a rule of the schema may ask for it.
+    """
     fields = {field.removesuffix("!"): inner for field, inner in shape.items()}
     unknown = set() if "*" in shape else old.keys() - fields.keys()
     required = {field.removesuffix("!") for field in shape if field.endswith("!")}

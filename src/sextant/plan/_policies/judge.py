@@ -113,7 +113,10 @@ class Judge:
         return pending
 
     def _is_own_defect(self, error: Exception, definition: list[JSONObject]) -> bool:
-        """A ValueError is how the parsers of selectors and of JSON refuse their input."""
+        """Whether an error is a defect of Sextant, and not caused by a malformed policy.
+
+        A ValueError is how the parsers of selectors and of JSON refuse their input.
+        """
         return not isinstance(error, ValueError) and not has_malformed([*definition, *self._settings])
 
 

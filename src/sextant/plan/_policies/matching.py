@@ -64,7 +64,11 @@ def selects_object(selector: JSONObject | None, request: Request) -> bool:
 
 
 def selects_namespace(selector: JSONObject | None, request: Request, inventory: Inventory) -> bool:
-    """A cluster-scoped object passes every selector. One that only asks for names needs no right to read namespaces."""
+    """Whether a namespace selector matches the namespace of a request.
+
+    A cluster-scoped object passes every selector. A selector that only asks for names needs no right to read
+    namespaces.
+    """
     if not selector or not request.scope:
         return True
     keys = {*(selector.get("matchLabels") or ()), *(one["key"] for one in selector.get("matchExpressions") or ())}

@@ -45,7 +45,10 @@ class Reads:
                 self._scan_action(action, dots, variables)
 
     def _scan_action(self, action: str, dots: list[KeyPath | None], variables: dict[str, KeyPath | None]) -> None:
-        """``dots`` has the value of the dot in each open block, None where it is not a known value."""
+        """Record the values that one action of a template reads, and follow the blocks that it opens or ends.
+
+        ``dots`` has the value of the dot in each open block, None where it is not a known value.
+        """
         self.words.update(re.findall(r"[\w-]+", action))
         for _ in range(min(action.count(")."), _MAX_DEPTH)):
             action = _PARENTHESIZED.sub(r"\1", action)

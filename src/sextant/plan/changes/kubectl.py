@@ -178,7 +178,7 @@ def _files(name: str, *, recursive: bool) -> list[str]:
 
 
 def _parse(name: str, content: bytes) -> list[Manifest]:
-    """As for kubectl, the last of duplicate keys wins."""
+    """Parse a file of manifests. As for kubectl, the last of duplicate keys wins."""
     try:
         return list(parse_manifests(name, content))
     except ManifestError as error:

@@ -125,7 +125,10 @@ async def drain(copy: Rehearsal, node: str, *, skips_unmanaged: bool = False) ->
 
 
 async def _evict_all(copy: Rehearsal, node: str, pods: dict[str, JSONObject]) -> list[Refusal]:
-    """Retry for as long as anything happens. The caller keeps ``pods`` up to date."""
+    """Evict a node's pods, and return the refusals that remain.
+
+    Evictions are retried for as long as anything happens in the copy. The caller keeps ``pods`` up to date.
+    """
     client, is_moving = copy.cluster.client(), True
     while left := list(pods.values()):
         refs = [ObjectRef.of(pod) for pod in left if not meta.deletion_timestamp(pod)]

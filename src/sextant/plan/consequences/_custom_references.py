@@ -43,7 +43,10 @@ class _Objects:
         """The Secrets that operators make, with the keys that they surely have."""
 
     def target(self, named: Named) -> JSONObject | None:
-        """Without its CRD, a kind such as ClusterIssuer may have been given a namespace by kustomize."""
+        """Return the object that the reference names, or None.
+
+        Without its CRD, a kind such as ClusterIssuer may have been given a namespace by kustomize.
+        """
         is_anywhere = not named.namespace or (named.kind.startswith("Cluster") and named.kind != "Cluster")
         for obj in self._by_name.get((named.kind, named.name), ()):
             ref = ObjectRef.of(obj)
@@ -71,7 +74,10 @@ class _Objects:
         return map(meta.name, near)
 
     def selects_any(self, selected: Selected, selecting: ObjectRef) -> bool:
-        """A selector may be for any kind and namespace. A workload's own labels say nothing about its pods."""
+        """Whether a selector matches any object other than the one that has it.
+
+        A selector may be for any kind and namespace. A workload's own labels say nothing about its pods.
+        """
         candidates = min((self._by_label.get(label, []) for label in selected.labels), key=len)
         return any(
             set(selected.labels) <= meta.labels(obj).items() and ObjectRef.of(obj) != selecting for obj in candidates
@@ -153,14 +159,17 @@ class _Follower:
                 self._report_idle(ref, selected, former.selected)
 
     def _lack_after(self, named: Named) -> str:
-        """A Secret that nothing makes any more is taken to be gone, though the copy may still have it."""
+        """Describe what is wrong with a reference's target after the change, or return "".
+
+        A Secret that nothing makes any more is taken to be gone, though the copy may still have it.
+        """
         abandoned = self._before.made.keys() - self._after.made.keys() - self._transition.applied.written.keys()
         if any(_is_target(named, ref) for ref in abandoned):
             return "nothing makes any more"
         return self._after.lack(named) if named.kind else "cannot be followed"
 
     def _report_broken(self, ref: ObjectRef, named: Named, lack: str) -> None:
-        """The target was in order before the change."""
+        """Report a reference whose target was in order before the change, and is not afterwards."""
         former = self._before.target(named) or {"metadata": {}}
         if (meta.controller_of(former) or {}).get("name") == ref.name:  # its operator makes it again
             return
@@ -177,7 +186,7 @@ class _Follower:
             )
 
     def _report_dangling(self, ref: ObjectRef, named: Named, lack: str, former: list[Named]) -> None:
-        """The reference is new, and its target was not in order before the change either."""
+        """Report a new reference whose target was not in order before the change either."""
         is_used = any(replace(one, path=named.path) == named for one in self._earlier_uses(named))
         if is_used and not self._is_known(named):
             return

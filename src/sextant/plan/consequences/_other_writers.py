@@ -54,7 +54,10 @@ def _last_writes(obj: JSONObject) -> dict[str, str]:
 
 
 def _left_over(old: JSONObject, new: JSONObject) -> Iterator[Entry]:
-    """A client-side apply removes only what the last applied manifest had, so the first one removes nothing."""
+    """Yield an entry for the fields that an object keeps although its manifest lacks them.
+
+    A client-side apply removes only what the last applied manifest had, so the first one removes nothing.
+    """
     if LAST_APPLIED in meta.annotations(old) or LAST_APPLIED not in meta.annotations(new):
         return
     try:

@@ -159,7 +159,10 @@ def _needs_schema(transition: Transition, report: Report, group_resource: str) -
 
 
 def _is_free_form(field: FieldChange) -> bool:
-    """Rendering has checked the types of an owner's settings, but not those of a source that nothing uses."""
+    """Whether a changed field of an owner or a source needs no schema to be valid.
+
+    Rendering has checked the types of an owner's settings, but not those of a source that nothing uses.
+    """
     is_mistyped = field.path.startswith("spec.ref.") and not isinstance(field.new, str | None)
     return bool(_FREE_FORM.match(field.path)) and not is_mistyped
 
@@ -169,7 +172,10 @@ def _sets_built_in_fields(write: Write) -> bool:
 
 
 def _untested_settings(write: Write) -> list[str]:
-    """The source ``flux-system`` stands for the checkout, whatever its address is."""
+    """Return the paths of the changed settings for reaching a source, which the plan has not tried.
+
+    The source ``flux-system`` stands for the checkout, whatever its address is.
+    """
     is_checkout = write.object.name == write.object.namespace == "flux-system"
     paths = (field.path for field in write.fields if write.action == "changed")
     return [path for path in paths if _ACCESS_SETTING.match(path) or (is_checkout and _OWN_ADDRESS.match(path))]
@@ -219,7 +225,10 @@ def _is_pattern(value: object) -> bool:
 
 
 def _unplaced(transition: Transition) -> Iterator[Unchecked]:
-    """The pods that an operator makes from a lent template are not in the copy, so nothing schedules them."""
+    """Yield a gap for each written template from which an operator makes pods that need other room.
+
+    The pods that an operator makes from a lent template are not in the copy, so nothing schedules them.
+    """
     for old, new, obj in transition.written:
         borrower = transition.after.derived(lent_templates).get(ObjectRef.of(obj))
         if borrower and new and (not old or needs_other_room(old, new)):

@@ -101,12 +101,18 @@ def analyze(
 
 
 def _is_standing(text: str) -> bool:
-    """A skipped check is one of the report's gaps if it matters to the change."""
+    """Whether a caveat tells a reviewer nothing new about this change.
+
+    A skipped check is one of the report's gaps if it matters to the change.
+    """
     return isinstance(text, StandingLimit | SkippedCheck)
 
 
 def _doubt_unexpanded(report: Report, left_out: Collection[ObjectRef]) -> None:
-    """Nothing is known of an object whose name is still a variable, or that the copy lacks because of one."""
+    """Turn the problems that may come from unexpanded variables into gaps.
+
+    Nothing is known of an object whose name is still a variable, or that the copy lacks because of one.
+    """
 
     def is_doubtful(entry: Entry) -> bool:
         words = re.findall(r"[\w.-]+", entry.message)
@@ -144,7 +150,10 @@ def _writes(transition: Transition, scrub: Callable[[str], str]) -> Iterator[Wri
 
 
 def _hook_edits(transition: Transition, scrub: Callable[[str], str]) -> Iterator[Write]:
-    """A refused hook is left out, as any refused object is."""
+    """Yield the changes to Helm's hooks that no write has reported.
+
+    A refused hook is left out, as any refused object is.
+    """
     applied = transition.applied
     reported = {*applied.written, *(refusal.object for refusal in applied.refusals if refusal.by != "hook")}
     for ref in sorted(applied.hooks.keys() - reported):

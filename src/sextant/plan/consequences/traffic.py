@@ -30,7 +30,10 @@ _ORDINAL_LABELS = {"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod
 
 
 def check(transition: Transition, report: Report, undecided: set[ObjectRef]) -> None:
-    """``undecided`` are the workloads whose pods may well run in the source cluster, although they do not here."""
+    """Add the Services and routes that the change leaves without a backend to the report.
+
+    ``undecided`` are the workloads whose pods may well run in the source cluster, although they do not here.
+    """
     before, after, producers = transition.before, transition.after, Producers(transition)
     doubted: set[ObjectRef] = set()
     for service in after.all("Service"):

@@ -179,7 +179,7 @@ class ManifestGenerator:
     async def inflate(
         self, source: Source, tree: Path, folder: Path, entry: JSONObject, shared: JSONObject
     ) -> list[JSONObject]:
-        """The ``Inflate`` of a source."""
+        """Render one entry of a kustomization's ``helmCharts``. It serves as the source's ``Inflate``."""
         chart = parse(parse(shared, JSONObject, "helmGlobals") | entry, InflatedChart, "helmCharts")
         return await self._inflate(_Place(source, tree, folder), chart)
 

@@ -29,7 +29,10 @@ def not_evaluated(head: Commit, base: Commit, writer: Writer) -> Iterator[Unchec
 
 
 def _of_application(outcome: Outcome, before: Outcome | None, writer: Writer) -> Iterator[Unchecked]:
-    """What an Application deploys already has passed its project, so only new objects and specs count for that."""
+    """Yield the gaps for the restrictions of Argo CD that an Application was not checked against.
+
+    What an Application deploys already has passed its project, so only new objects and specs count for that.
+    """
     ref = outcome.ref
     own = writer.kinds.by_ref(outcome.rendered.objects, outcome.policy.namespace)
     written = [one for one in own if one in writer.written]

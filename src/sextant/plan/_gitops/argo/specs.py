@@ -189,7 +189,7 @@ class ApplicationSpec(_Fields, frozen=True):
 
     @property
     def all_sources(self) -> list[Source]:
-        """Those that are rendered."""
+        """The sources that are rendered. With a hydrator, that is its dry source."""
         if self.source_hydrator:
             return [self.source_hydrator.dry_source]
         return self.sources or ([self.source] if self.source else [])

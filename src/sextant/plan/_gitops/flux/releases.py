@@ -75,7 +75,10 @@ class HelmReleases:
         )
 
     def mark_of(self, live: JSONObject, /) -> str:
-        """Hooks and the contents of ``crds/`` have the labels too, but are no part of the release."""
+        """Return the mark of the HelmRelease that a live object belongs to, or "".
+
+        Hooks and the contents of ``crds/`` have the labels too, but are no part of the release.
+        """
         return owners.origin_of(live, GROUP) if _RELEASE_NAME in meta.annotations(live) else ""
 
     async def unit(self, owner: JSONObject, scope: Scope, /) -> Unit:
@@ -203,7 +206,10 @@ class HelmReleases:
     async def _post_render(
         self, objects: list[JSONObject], ref: ObjectRef, spec: ReleaseSpec, *, needs_targets: bool = False
     ) -> list[JSONObject]:
-        """With ``needs_targets``, patches without a target are left out: they fail where their object is absent."""
+        """Apply a HelmRelease's post-renderers and common metadata to its objects.
+
+        With ``needs_targets``, patches without a target are left out: they fail where their object is absent.
+        """
         for overlay in (one.kustomize for one in spec.post_renderers if one.kustomize and objects):
             kustomization: JSONObject = {"sortOptions": {"order": "fifo"}}
             owners.add_overlay(kustomization, overlay)

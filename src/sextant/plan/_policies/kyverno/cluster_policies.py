@@ -140,7 +140,10 @@ def _is_enforcing(action: object) -> bool:
 
 
 def _allows_autogen(spec: JSONObject) -> bool:
-    """One rule that cannot be rewritten for workloads turns autogen off for the whole policy."""
+    """Whether Kyverno derives rules for workloads from a policy's rules for pods.
+
+    One rule that cannot be rewritten for workloads turns autogen off for the whole policy.
+    """
     for rule in spec["rules"]:
         if rule.get("generate") or "patchesJson6902" in str(rule.get("mutate")):
             return False

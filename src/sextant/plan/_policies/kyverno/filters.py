@@ -74,7 +74,10 @@ def _has_marks(description: JSONObject, request: Request) -> bool:
 
 
 def _selects(selector: JSONObject, obj: JSONObject) -> bool:
-    """Unlike in Kubernetes, the keys and values of ``matchLabels`` may have wildcards."""
+    """Whether a Kyverno label selector matches an object.
+
+    Unlike in Kubernetes, the keys and values of ``matchLabels`` may have wildcards.
+    """
     wanted = (selector.get("matchLabels") or {}).items()
     has_labels = all(_has_entry(meta.labels(obj), key, value) for key, value in wanted)
     return has_labels and selects({"matchExpressions": selector.get("matchExpressions")}, obj)

@@ -49,7 +49,10 @@ class KyvernoMutator(Mutator):
 
 
 def _mutating_rules(policy: JSONObject) -> list[JSONObject]:
-    """A rule with ``targets`` changes other objects, later. Malformed rules are reported by ``cluster_policies``."""
+    """Return the rules of a policy that mutate the admitted object itself.
+
+    A rule with ``targets`` changes other objects, later. Malformed rules are reported by ``cluster_policies``.
+    """
     found = []
     rules = spec_of(policy).get("rules")
     for rule in rules if isinstance(rules, list) else ():

@@ -27,7 +27,7 @@ _FUNCTIONS = Library()
 
 @_FUNCTIONS.define("(dyn).lenientOrValue(dyn) dyn")
 def _lenient_or_value(value: Any, fallback: Any) -> Any:
-    """Kyverno's ``orValue``. Unlike CEL's, it also takes a value that is no optional."""
+    """Evaluate Kyverno's ``orValue``. Unlike CEL's, it also takes a value that is no optional."""
     return or_value(value, fallback) if isinstance(value, Optional) else value
 
 

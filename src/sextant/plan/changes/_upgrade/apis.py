@@ -62,7 +62,10 @@ class RemovedApis:
         return self.current < (removed_in(api_version, kind) or 0) <= self.target
 
     def _check_object(self, obj: JSONObject) -> None:
-        """An applied manifest will be applied again. Another writer may have moved on since its last write."""
+        """Report an object that was written through an API version that the upgrade removes.
+
+        An applied manifest will be applied again. Another writer may have moved on since its last write.
+        """
         kind = obj["kind"]
         uses = sorted(use for use in set(_writers(obj)) if self._goes(use[1], kind))
         if not uses:

@@ -66,7 +66,10 @@ class Upgrade:
 
 
 async def _replace_nodes(copy: Rehearsal, applied: Applied) -> None:
-    """As Cluster API does, taint the old nodes first, so that most pods move only once."""
+    """Replace the nodes one by one, those of the control plane first.
+
+    As Cluster API does, taint the old nodes first, so that most pods move only once.
+    """
     nodes = sorted(copy.objects(NODES), key=lambda node: (not is_control_plane(node), meta.name(node)))
     for node in nodes:
         taints = [*((node.get("spec") or {}).get("taints") or ()), {"key": OUTDATED, "effect": "PreferNoSchedule"}]

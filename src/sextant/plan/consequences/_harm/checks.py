@@ -73,7 +73,10 @@ def _unseen_clients(comparison: Comparison) -> Iterator[Unchecked]:
 
 
 def compare(transition: Transition) -> Comparison:
-    """Unlike the transition's own states, these have the pods of all namespaces: a client may be anywhere."""
+    """Return the states before and after the change, for the checks of harm.
+
+    Unlike the transition's own states, these have the pods of all namespaces: a client may be anywhere.
+    """
     copied = transition.source.objects.items()
     custom = [obj for resource, found in copied if (resource.group, resource.kind) in _CUSTOM_KINDS for obj in found]
     replaced = (old for old, _, _ in transition.net.values() if old)  # of any custom kind too

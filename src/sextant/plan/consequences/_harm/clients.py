@@ -108,7 +108,10 @@ def _leads_somewhere(state: State, target: ObjectRef, port: int | None) -> bool:
 
 
 def _taken_away(comparison: Comparison, client: ObjectRef, target: ObjectRef, call: Call) -> Iterator[Harm]:
-    """An address may be unused if it is in a file, is a bare word, or is the program's own."""
+    """Yield the harm to a client if the change takes away the Service or the port that it calls.
+
+    An address may be unused if it is in a file, is a bare word, or is the program's own.
+    """
     before, after = comparison.before, comparison.after
     old, new = before.find(target), after.find(target)
     is_own = bool(old and any(workload(before, pod) == client for pod in backends(before, old)))

@@ -59,7 +59,7 @@ class Comparison:
 
     @cached_property
     def workloads(self) -> list[Revision]:
-        """Every workload that remains, but of Jobs only those that the change starts."""
+        """The workloads that remain after the change. Of Jobs, only those that the change starts count."""
         former, written = self.before.derived(next_pods), set(self.written)
         pods = sorted(self.after.derived(next_pods).items())
         return [Revision(ref, former.get(ref), pod) for ref, pod in pods if ref.kind != "Job" or ref in written]

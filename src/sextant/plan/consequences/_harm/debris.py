@@ -77,7 +77,10 @@ def _texts(value: object, path: str) -> Iterator[tuple[str, str]]:
 
 
 def _syntax_error(key: str, text: str) -> str:
-    """A file with unquoted placeholders is a template for its program, and need not parse."""
+    """Describe the syntax error of a configuration file in a ConfigMap, or return "".
+
+    A file with unquoted placeholders is a template for its program, and need not parse.
+    """
     if not text.strip() or re.search(r"(?m)(?:^|[:-])[ \t]*+(?:\{[{%]|<%)", text):
         return ""
     duplicates: list[str] = []

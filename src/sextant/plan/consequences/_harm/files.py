@@ -53,7 +53,10 @@ def _mounted_files(state: State, container: Container) -> Iterator[tuple[str, Ob
 
 
 def _empty_tls_files(state: State, container: Container) -> Iterator[str]:
-    """An empty file of certificate authorities is usual, and matters only if a setting names it."""
+    """Describe each empty TLS file that a container mounts.
+
+    An empty file of certificate authorities is usual, and matters only if a setting names it.
+    """
     named = settings_of(state, container).values()
     for path, ref, key in _mounted_files(state, container):
         is_empty = ((state.find(ref) or {}).get("data") or {}).get(key) == ""
@@ -77,7 +80,10 @@ def _unmounted_files(state: State, container: Container) -> Iterator[str]:
 
 
 def _unreadable_files(_state: State, container: Container) -> Iterator[str]:
-    """The files belong to root, unless the pod has an fsGroup. A user without a known group may be in root's."""
+    """Describe each mounted volume whose files the container's user may not read.
+
+    The files belong to root, unless the pod has an fsGroup. A user without a known group may be in root's.
+    """
     security = security_of(container)
     if "fsGroup" in security or not (security.get("runAsUser") or security.get("runAsNonRoot")):
         return
@@ -92,7 +98,10 @@ def _unreadable_files(_state: State, container: Container) -> Iterator[str]:
 
 
 def _nested_files(state: State, container: Container) -> Iterator[str]:
-    """The kubelet makes a directory for each mount inside such a volume, and no file can be mounted on that."""
+    """Describe each file that is mounted inside a ConfigMap's or a Secret's volume.
+
+    The kubelet makes a directory for each mount inside such a volume, and no file can be mounted on that.
+    """
     mounts = mounts_of(container)
     folders = [path for path, one in mounts.items() if one.kind in ("configMap", "secret") and one.sub_path == "."]
     for path, _, _ in _mounted_files(state, container):

@@ -56,7 +56,10 @@ def _name(container: Container) -> str:
 
 
 def _is_surely_absent(images: Images, old: Container | None, new: Container) -> bool:
-    """A registry may hide a private repository behind 404. So it must show the predecessor from the same one."""
+    """Whether the registry certainly lacks a container's new image.
+
+    A registry may hide a private repository behind 404. So it must show the predecessor from the same one.
+    """
     had, has = image_of(old) if old else None, image_of(new)
     is_shown = old and had and has and had.repository == has.repository and images.get(_name(old))
     return bool(is_shown) and images.get(_name(new), Image()) is None
@@ -87,7 +90,10 @@ def _needs_numeric_user(container: Container) -> bool:
 
 
 def _root_refusal(before: State, container: Container) -> Iterator[str]:
-    """Without the image itself, a running container's status may show that the image's user is root."""
+    """Yield the kubelet's refusal of a container that has ``runAsNonRoot`` and an image that runs as root.
+
+    Without the image itself, a running container's status may show that the image's user is root.
+    """
     for one in (one for pod in before.all("Pod") for one in containers(pod)) if _needs_numeric_user(container) else ():
         is_root = ((one.status.get("user") or {}).get("linux") or {}).get("uid") == 0
         if is_root and has_same_image(one, container) and "runAsUser" not in security_of(one):

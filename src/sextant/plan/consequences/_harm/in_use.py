@@ -18,7 +18,10 @@ _NO_POD = "no ready pod serves it"
 
 
 def check(comparison: Comparison) -> Iterator[Harm]:
-    """The messages have no counts or times, which would change a finding's ID with each run."""
+    """Yield the harm to the recorded connections that the change would break.
+
+    The messages have no counts or times, which would change a finding's ID with each run.
+    """
     before, after = comparison.before, comparison.after
     failing = {(flow.source, flow.target) for flow in comparison.flows if flow.is_current}
     in_use = {

@@ -27,7 +27,10 @@ def check(comparison: Comparison) -> Iterator[Harm]:
 
 
 def _governing_services(state: State) -> Iterator[Harm]:
-    """The pods of a StatefulSet have names in DNS only below a headless Service of that name."""
+    """Yield a harm for each StatefulSet of several replicas whose ``serviceName`` does not exist.
+
+    The pods of a StatefulSet have names in DNS only below a headless Service of that name.
+    """
     for obj in state.all("StatefulSet"):
         ref, name = ObjectRef.of(obj), obj["spec"].get("serviceName")
         if name and obj["spec"].get("replicas", 1) > 1 and state.lacks("Service", ref.namespace, name):
@@ -48,7 +51,10 @@ def _protocols(state: State) -> Iterator[Harm]:
 
 
 def _doubled_budgets(state: State) -> Iterator[Harm]:
-    """The API server refuses to evict a pod that has more than one budget. Only ``matchLabels`` is evaluated."""
+    """Yield a harm for each workload whose pods several PodDisruptionBudgets select.
+
+    The API server refuses to evict a pod that has more than one budget. Only ``matchLabels`` is evaluated.
+    """
     for ref, pod in state.derived(next_pods).items():
         budgets = [
             ObjectRef.of(budget)

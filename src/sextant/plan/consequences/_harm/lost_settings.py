@@ -43,7 +43,10 @@ def _spelling(name: str) -> str:
 
 
 def _lost(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
-    """A new image may take a setting under a new name, and its files may have another layout."""
+    """Yield the harm from settings and arguments that a container had before the change, and loses.
+
+    A new image may take a setting under a new name, and its files may have another layout.
+    """
     before, after = settings_of(comparison.before, old), settings_of(comparison.after, new)
     is_deferred = _keeps_running(comparison, Revision(ref, old.pod, new.pod)) and not _has_reloader(new.pod)
     gets, loses = ("will next start with", "will next start without") if is_deferred else ("now gets", "loses")

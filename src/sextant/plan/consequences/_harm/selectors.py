@@ -57,7 +57,10 @@ def _matching(state: State, kind: str, namespace: str, labels: JSONObject) -> li
 
 
 def _blind_monitors(state: State) -> Iterator[Harm]:
-    """Only ``matchLabels`` is evaluated: expressions could only exclude more."""
+    """Yield a harm for each ServiceMonitor or PodMonitor that finds nothing to scrape.
+
+    Only ``matchLabels`` is evaluated: expressions could only exclude more.
+    """
     for monitor in (one for kind in _MONITORS for one in state.all(kind)):
         ref, spec = ObjectRef.of(monitor), monitor.get("spec") or {}
         try:

@@ -156,7 +156,10 @@ def _cannot_open(old: Container, new: Container) -> bool:
 def _program_changes(
     old: Container, new: Container, *, holds_data: bool, keeps_place: bool | None
 ) -> Iterator[_Change]:
-    """``holds_data`` is false where the image may be a mere client, as in a backup."""
+    """Yield the changes of a container's image and user that may keep it from using its stored data.
+
+    ``holds_data`` is false where the image may be a mere client, as in a backup.
+    """
     if new.is_init:
         return
     digits, images = known_image(new.image_name).format_digits, (image_of(old), image_of(new))
@@ -300,7 +303,10 @@ def _secret_variables(state: State, container: Container) -> Iterator[tuple[str,
 
 
 def _is_credential(key: str, keys: Collection[str]) -> bool:
-    """A key beside a certificate may be renewed freely. One without, such as ``master.key``, may encrypt data."""
+    """Whether a Secret's key holds a value that stored data may depend on.
+
+    A key beside a certificate may be renewed freely. One without, such as ``master.key``, may encrypt data.
+    """
     has_certificate = any(other.endswith((".pem", ".crt")) and "key" not in other for other in keys)
     is_pem = key == "tls.key" or (has_certificate and key.endswith((".key", ".pem", ".crt")))
     return not is_pem and (is_secret_name(key) or bool(re.search(r"(?i)salt|cluster.?id", key)))
