@@ -16,7 +16,9 @@ from sextant._diagnosis.sockets import directory_of
 _PROC = Path("/proc")
 _OWNER = re.compile(rb"/pods/([\w-]+)/\S* /dev/|/containers/(\w+)/hostname /etc/")
 """A pod's directory on the node, or a Docker container's, among a process's mounts."""
-_LISTEN, _CLOSE_WAIT, _ESTABLISHED = "0A", "08", "01"
+_LISTEN = "0A"
+_CLOSE_WAIT = "08"
+_ESTABLISHED = "01"
 _MAX_PROCESSES = 50
 if sys.platform == "win32":
     _TICKS_PER_SECOND = 100  # unused, as there is no /proc
@@ -104,6 +106,7 @@ def _owners(process: Path) -> set[str]:
 def _process(stat: _Stat, booted: float) -> Process:
     fate = "is stopped by a signal" if stat.state == "T" else ""
     if stat.state == "Z":
-        number, code = stat.wait_status & 0x7F, stat.wait_status >> 8
+        number = stat.wait_status & 0x7F
+        code = stat.wait_status >> 8
         fate = f"was killed by signal {number}" if number else f"has ended with code {code}"
     return Process(stat.name, fate, stat.state == "Z" and not stat.wait_status, booted + stat.started)

@@ -214,8 +214,9 @@ class App:
         names = {name for front in self.fronts for name in (meta.name(front), *listed_names(front, DNS_ALIASES))}
         addresses = {front["spec"].get("clusterIP", "") for front in self.fronts}
         addresses |= {status_of(pod).get("podIP", "") for pod in self.replicas}
-        for network in self.state.networks.values() if self.state else ():
-            names |= {str(self), network.address, *network.aliases}
+        if self.state:
+            for network in self.state.networks.values():
+                names |= {str(self), network.address, *network.aliases}
         return {name.lower() for name in names | addresses} - {"", "none"}
 
     @property
@@ -243,10 +244,11 @@ class App:
 
     def address(self, port: int | str) -> str:
         """Return ``HOST:PORT`` by which the others reach a port of the container."""
-        for front in () if self.is_docker else self.fronts:
-            for one in front["spec"].get("ports") or ():
-                if target_port(self.container.pod, one) == port:
-                    return f"{meta.name(front)}:{one['port']}"
+        if not self.is_docker:
+            for front in self.fronts:
+                for one in front["spec"].get("ports") or ():
+                    if target_port(self.container.pod, one) == port:
+                        return f"{meta.name(front)}:{one['port']}"
         return f"{self}:{port}"
 
     def target_of(self, published: int | None) -> int | str | None:
@@ -263,7 +265,8 @@ class App:
         volumes = {volume["name"]: volume for volume in self.container.pod["spec"].get("volumes") or ()}
         found = []
         for entry in self.container.mounts:
-            volume, path = volumes.get(entry["name"], {}), ""
+            volume = volumes.get(entry["name"], {})
+            path = ""
             source = (volume.get("persistentVolumeClaim") or {}).get("claimName", "")
             if "hostPath" in volume:
                 path = posixpath.normpath(posixpath.join(volume["hostPath"]["path"], entry.get("subPath", "")))

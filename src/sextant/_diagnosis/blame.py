@@ -35,7 +35,9 @@ def quoted_change(snapshot: Snapshot, finding: Finding, traits: Trait) -> Blame 
         return None
     text = "\n".join(" ".join(line.split()) for line in _failure_lines(snapshot, finding))
     for change in reversed(changes):
-        for field in change.fields if change.operation == "update" else ():
+        if change.operation != "update":
+            continue
+        for field in change.fields:
             for line, quotes in _new_texts(field):
                 if quote := next((one for one in quotes if _has(text, one)), None):
                     return Blame(change, line, quote)
@@ -49,9 +51,11 @@ def led_by(snapshot: Snapshot, finding: Finding, blame: Blame) -> Finding:
     """
     is_elsewhere = finding.rule == "crash" and not _has(finding.cause, blame.quote)
     symptom = finding.cause.partition(": ")[0] if is_elsewhere else finding.cause
-    place, undo = f" of {subject_of(blame.change)}", undo_step(snapshot, blame.change, finding)
+    place = f" of {subject_of(blame.change)}"
+    undo = undo_step(snapshot, blame.change, finding)
     if app := snapshot.derived(owners).get(finding.object):
-        place, undo = "", f"take it back in {app.file}, then {app.command('up -d')}"
+        place = ""
+        undo = f"take it back in {app.file}, then {app.command('up -d')}"
         symptom = re.sub(r"^container \S+", "it", symptom)
     cause = f"its error quotes a recent change{place}: {shorten(blame.line, 120)}; {symptom}"
     otherwise = finding.next_step.replace(WHOLE_LOG, "See the whole log:")

@@ -142,7 +142,8 @@ def _with_flows(snapshot: Snapshot, pods: list[JSONObject], inferred: list[Call]
     read = [pod for pod in pods if snapshot.logs_of(pod)] or pods[:1]
     flows += (one for pod in read for one in harmful_flows(snapshot, pod, configured))
     for flow in flows:
-        host, peer = host_of(flow), flow.destination
+        host = host_of(flow)
+        peer = flow.destination
         service, member = snapshot.derived(Resolver).resolve(host, flow.source.namespace)
         if peer and peer.service:
             service = ObjectRef("Service", peer.namespace, peer.service)
@@ -166,7 +167,8 @@ def gateway_calls(snapshot: Snapshot) -> Iterator[Call]:
     label = "gateway.networking.k8s.io/gateway-name"
     gateways = {(meta.namespace(pod), meta.labels(pod).get(label)): pod for pod in snapshot.all("Pod") if is_live(pod)}
     for route in snapshot.derived(routes):
-        owner, spec = ObjectRef.of(route.owner), route.owner["spec"]
+        owner = ObjectRef.of(route.owner)
+        spec = route.owner["spec"]
         parents = [(ref.get("namespace") or owner.namespace, ref["name"]) for ref in spec.get("parentRefs") or ()]
         pods = [gateways[parent] for parent in parents if parent in gateways]
         if owner.kind == "Ingress" or set(spec.get("gateways") or ()) - {"mesh"}:
@@ -228,7 +230,8 @@ def _logged_failure(snapshot: Snapshot, pod: JSONObject, host: str, pattern: re.
 
 def suspected_services(snapshot: Snapshot, pod: JSONObject, error: str) -> tuple[ObjectRef, ...]:
     """Return the Services that a failed connection may have been to: those that the error names, or else all."""
-    called, resolver = called_services(snapshot, pod), snapshot.derived(Resolver)
+    called = called_services(snapshot, pod)
+    resolver = snapshot.derived(Resolver)
     hosts = [host for host, _ in _scan(error, _URL, _POOL_HOST, *_LOOKUP_FAILURES) if not host[-1].isdecimal()]
     named = [resolver.resolve(host, meta.namespace(pod))[0] for host in hosts]
     if own := tuple(service for service in named if service and service in called):
@@ -393,7 +396,8 @@ def _scan(text: str, *patterns: re.Pattern[str]) -> Iterator[tuple[str, int | No
 
 
 def _variable_addresses(name: str, values: dict[str, str]) -> Iterator[tuple[str, int | None]]:
-    value, named = values[name], _HOST_VARIABLE.fullmatch(name)
+    value = values[name]
+    named = _HOST_VARIABLE.fullmatch(name)
     if _OWN_ADDRESS.search(name) or len(value) > 2000 or assigned_variables(name, value):
         return
     is_address = named or re.search(r"(?i)UR[LI]|HOSTS|SERVERS|BROKERS?|SERVICE|TARGET|BACKEND", name)
@@ -427,13 +431,14 @@ def _addresses(snapshot: Snapshot, pod: JSONObject) -> Iterator[tuple[str, int |
         for origin, found in settings.items():
             for host, port in found:
                 yield host, port, cite(origin.place, host, port, ref, container.name), origin, False
-    for tail in () if is_recorded(snapshot, pod) else snapshot.logs_of(pod):
-        for line in tail.matching(NETWORK_FAILURE):
-            for host, _ in _scan(line, *_LOOKUP_FAILURES):
-                if not re.search(r"\.svc\..+\.(svc\.)?cluster\.local$|^[^.]+\.(svc\.)?cluster\.local$", host):
-                    yield host, None, quote_log(tail, line)[0], _NO_SETTING, False  # not from the search list
-            for host, port in _scan(line, _URL, _HOST_PORT, _REMOTE_HOST):
-                yield host, port, quote_log(tail, line)[0], _NO_SETTING, True
+    if not is_recorded(snapshot, pod):
+        for tail in snapshot.logs_of(pod):
+            for line in tail.matching(NETWORK_FAILURE):
+                for host, _ in _scan(line, *_LOOKUP_FAILURES):
+                    if not re.search(r"\.svc\..+\.(svc\.)?cluster\.local$|^[^.]+\.(svc\.)?cluster\.local$", host):
+                        yield host, None, quote_log(tail, line)[0], _NO_SETTING, False  # not from the search list
+                for host, port in _scan(line, _URL, _HOST_PORT, _REMOTE_HOST):
+                    yield host, port, quote_log(tail, line)[0], _NO_SETTING, True
     for container in containers(pod):
         for host, port in _scan(command_line(container), _HOST_PORT):
             origin = Origin(f"an argument of {container.title}")

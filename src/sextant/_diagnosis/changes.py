@@ -58,8 +58,10 @@ def changes_of(snapshot: Snapshot, refs: Iterable[ObjectRef]) -> list[Change]:
 
 def candidates(snapshot: Snapshot, finding: Finding, traits: Trait) -> list[Change]:
     """Return the recorded changes that could explain a finding, however long before it they came, oldest first."""
-    by_object, created = snapshot.derived(_changes_by_object), _creation_of_pods(snapshot, finding)
-    end, installed = finding.since or snapshot.now, _installation_time(snapshot, finding)
+    by_object = snapshot.derived(_changes_by_object)
+    created = _creation_of_pods(snapshot, finding)
+    end = finding.since or snapshot.now
+    installed = _installation_time(snapshot, finding)
     changes = [
         change
         for ref in (_related(snapshot, finding, traits) if by_object else ())
@@ -71,7 +73,8 @@ def candidates(snapshot: Snapshot, finding: Finding, traits: Trait) -> list[Chan
 
 def last_step(snapshot: Snapshot, finding: Finding, traits: Trait) -> list[Change]:
     """Return the last change shortly before a finding, and those that came with it, newest first."""
-    end, created = finding.since or snapshot.now, _creation_of_pods(snapshot, finding)
+    end = finding.since or snapshot.now
+    created = _creation_of_pods(snapshot, finding)
     changes = [
         change
         for change in reversed(candidates(snapshot, finding, traits))
@@ -100,7 +103,7 @@ def change_fact(change: Change) -> Fact:
     lines = _diff(change)
     changed = [line for line in lines if line.startswith(("+", "~")) and not line.endswith(":")]
     changed = changed or [line for line in lines if line.startswith("-")]
-    more = " …" * (len(changed) > _MAX_FACT_LINES)
+    more = " …" if len(changed) > _MAX_FACT_LINES else ""
     detail = ": " + "; ".join(shorten(line, 120) for line in changed[:_MAX_FACT_LINES]) + more if changed else ""
     summary = shorten(change.summary, 400)
     return Fact(change.unix_time, "change", summary + detail, subject_of(change), "", Weight.FAULT, summary)
@@ -229,7 +232,8 @@ def _changes_by_object(snapshot: Snapshot) -> dict[ObjectRef, list[Change]]:
     changes = []
     for change in snapshot.changes or ():
         if change.kind == "ConfigMap" and change.name.startswith(DEFINITION_PREFIX) and change.operation == "update":
-            name, fields = change.name.removeprefix(DEFINITION_PREFIX), tuple(map(_as_written, change.fields))
+            name = change.name.removeprefix(DEFINITION_PREFIX)
+            fields = tuple(map(_as_written, change.fields))
             changes.append(structs.replace(change, kind="Service", name=name, fields=fields))
         elif change.operation != "remove" and change.manager != "sextant-docker" and not _is_derived(snapshot, change):
             changes.append(change)
@@ -243,7 +247,8 @@ def _as_written(field: FieldChange) -> FieldChange:
     except msgspec.DecodeError:  # it is no list, or was cut off
         return field
     if _short_syntax(old) != _short_syntax(new):
-        old, new = _short_syntax(old), _short_syntax(new)
+        old = _short_syntax(old)
+        new = _short_syntax(new)
     return field if "environment." in field.path else structs.replace(field, old=old, new=new)
 
 
@@ -301,7 +306,8 @@ def _inferred(snapshot: Snapshot, finding: Finding, traits: Trait) -> Iterator[E
 def _edit(snapshot: Snapshot, obj: JSONObject, undo: str) -> Iterator[Evidence]:
     writes = [entry for entry in obj["metadata"].get("managedFields") or () if not entry.get("subresource")]
     last: JSONObject = max(writes, key=lambda entry: entry.get("time", ""), default={})
-    age, ref = snapshot.age(last.get("time")), ObjectRef.of(obj)
+    age = snapshot.age(last.get("time"))
+    ref = ObjectRef.of(obj)
     if last.get("time") and age < min(_WINDOW_SECONDS, snapshot.age_of(obj) - 2):
         author = last.get("manager", "an unknown client")
         yield Evidence("change", f"{ref} was edited {ago(age)} by {author}{undo}", ref)

@@ -157,7 +157,8 @@ class _Reader:
     """Accumulates the parts of a snapshot, with a bounded number of requests in flight."""
 
     def __init__(self, client: RestClient, namespace: str, node_seconds: float = SHORT_SECONDS) -> None:
-        self._client, self._namespace = client, namespace
+        self._client = client
+        self._namespace = namespace
         self._deadline = NodeDeadline(node_seconds)
         self._timed_out_logs: set[ObjectRef] = set()
         self._slots = asyncio.Semaphore(_CONCURRENCY)
@@ -269,7 +270,8 @@ class _Reader:
     async def read_changes(self) -> None:
         since = self._base.now - _CHANGE_SECONDS
         if history := await list_changes(self._client, since, namespace=self._namespace):
-            changes, complete = history.in_effect(), history.complete_since(since)
+            changes = history.in_effect()
+            complete = history.complete_since(since)
             self._base = replace(self._base, changes=changes, changes_complete_since=complete)
 
     async def read_logs(self, snapshot: Snapshot, cache: LogCache | None) -> None:
@@ -334,7 +336,8 @@ class _Reader:
         )
 
     async def _list(self, resource: ResourceType, namespace: str) -> None:
-        selection, items = Selection(metadata_only=resource in (SECRETS, CONFIGMAPS)), []
+        selection = Selection(metadata_only=resource in (SECRETS, CONFIGMAPS))
+        items = []
         async for page in self._client.list_pages(resource, namespace, selection=selection):
             items += [_trimmed(resource, item) for item in page.get("items") or ()]
         self._objects.setdefault(_key(resource), {}).update((meta.key_of(item), item) for item in items)

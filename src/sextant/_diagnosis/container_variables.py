@@ -26,7 +26,8 @@ def hides_values(pod: JSONObject) -> bool:
     """Whether the engine has left a variable's value or a command's word out of a pod."""
     if not is_engine_pod(pod):
         return False
-    container, state = pod["spec"]["containers"][0], state_of(pod)
+    container = pod["spec"]["containers"][0]
+    state = state_of(pod)
     values = [entry.get("value") for entry in container.get("env") or ()]
     words = [*(container.get("command") or ()), *(container.get("args") or ()), *(state.health_check if state else ())]
     return HIDDEN_VALUE in (*values, *words)

@@ -6,7 +6,9 @@ from collections.abc import Collection, Iterable, Sequence
 
 from sextant._diagnosis.log_analysis import fingerprint
 
-_SHOWN, _AT_START, _AT_END = 12, 3, 4
+_SHOWN = 12
+_AT_START = 3
+_AT_END = 4
 _RARE = 3
 _WORD = re.compile(r"[\w/][\w./-]+\w")
 

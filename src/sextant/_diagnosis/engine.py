@@ -265,7 +265,8 @@ def _about(snapshot: Snapshot, nodes: list[_Node], targets: set[ObjectRef]) -> l
 def _called(snapshot: Snapshot, targets: set[ObjectRef]) -> set[ObjectRef]:
     """Return the Services on which the targets depend, however indirectly."""
     behind = snapshot.derived(_backends_of_routes)
-    queue, seen = list(targets), set(targets)
+    queue = list(targets)
+    seen = set(targets)
     for ref in queue:
         obj = snapshot.find(ref)
         below = [*snapshot.owned_by(obj), *backends(snapshot, obj)] if obj else []

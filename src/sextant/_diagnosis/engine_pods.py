@@ -38,7 +38,8 @@ def _is_looping(snapshot: Snapshot, state: ContainerState, failed: JSONObject) -
 
 def _with_status(original: JSONObject, state: ContainerState, current: str) -> JSONObject:
     pod = deepcopy(original)
-    metadata, container = pod["metadata"], containers(pod)[0]
+    metadata = pod["metadata"]
+    container = containers(pod)[0]
     run = _run(container.terminated, state)
     is_ready = "running" in run and state.health in ("", "healthy")
     status = {"name": container.name, "state": run, "ready": is_ready, "restartCount": state.restart_count}

@@ -138,7 +138,8 @@ def _is_replaced(snapshot: Snapshot, pod: JSONObject, failed: Flow) -> bool:
     for flow in flows_of(snapshot, pod):
         if flow.outcome is not Outcome.CONNECTED or flow.last < failed.last - 1:
             continue
-        is_same_host, is_same_port = host_of(flow) == host_of(failed), flow.port == failed.port
+        is_same_host = host_of(flow) == host_of(failed)
+        is_same_port = flow.port == failed.port
         is_respelt = not failed.address and closest(failed.name, [host_of(flow)])
         is_similar = is_same_host or is_same_port or is_respelt
         is_correction = is_similar and flow.destination and flow.last > failed.last + _SAME_MOMENT_SECONDS
@@ -161,7 +162,8 @@ def may_be_optional(flow: Flow) -> bool:
 
 def _has_ended_with(snapshot: Snapshot, container: Container, flow: Flow) -> bool:
     """Whether the error of a run that has failed names a call, or the run ended with it and gave no other reason."""
-    ended, tail = container.last_exit, log_of(snapshot, container)
+    ended = container.last_exit
+    tail = log_of(snapshot, container)
     if ended.get("reason") == "OOMKilled" or flow.last < snapshot.now - snapshot.age(ended.get("startedAt")):
         return False
     line = key_line(tail.lines if tail else ())[0]
@@ -175,7 +177,8 @@ def _has_ended_with(snapshot: Snapshot, container: Container, flow: Flow) -> boo
 
 def _suffers(snapshot: Snapshot, container: Container, flow: Flow, *, is_configured: bool) -> bool:
     """Whether a running program logs trouble with a call, or needs it and shows no work."""
-    started, log = snapshot.now - snapshot.age(container.running.get("startedAt")), analysis_of(snapshot, container)
+    started = snapshot.now - snapshot.age(container.running.get("startedAt"))
+    log = analysis_of(snapshot, container)
     is_pending = flow.outcome is Outcome.UNANSWERED and flow.count == 1 and snapshot.now - flow.last < 1
     if flow.last < started or is_pending:
         return False

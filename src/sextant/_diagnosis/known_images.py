@@ -6,7 +6,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class KnownImage:
-    """A server. ``names`` is a pattern for its images, ``clients`` one for its libraries' names in errors."""
+    """What is known about the image of one server.
+
+    ``names`` is a pattern for its images, ``clients`` one for its libraries' names in errors.
+    """
 
     names: str = ""
     port: int | None = None

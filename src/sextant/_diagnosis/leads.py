@@ -98,7 +98,8 @@ def with_timelines(snapshot: Snapshot, notes: list[Finding], suspects: Iterable[
     told: set[ObjectRef] = set()
     for note in notes:
         is_first = note.rule in _NOT_SERVING and note.object not in told and len(told) < _MAX_TIMELINES
-        told.update([note.object] * is_first)
+        if is_first:
+            told.add(note.object)
         found.append(replace(note, timeline=_timeline(snapshot, note)) if is_first else note)
     known = " ".join(text for note in notes for text in (note.cause, *(one.text for one in note.evidence)))
     pods = group((workload(snapshot, pod), pod) for pod in filter(None, map(snapshot.find, suspects)))

@@ -35,11 +35,14 @@ def listeners(snapshot: Snapshot, pod: JSONObject) -> Listeners:
     sockets = [(host, port) for host, port in snapshot.sockets.get(ref, ()) if _is_own(port)]
     addresses = listing(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in sockets)
     evidence = [Evidence("connection", f"pod {ref.name} listens on {addresses}", ref)] if sockets else []
-    for tail in () if sockets else filter(None, (log_of(snapshot, container) for container in containers(pod))):
-        for line in tail.matching(_ANNOUNCEMENT):
-            if (match := _ANNOUNCEMENT.search(line)) and _is_own(port := int(match["port"])):
-                sockets.append(((match["host"] or "").strip("[]"), port))  # "localhost" is often only a link to click
-                evidence += quote_log(tail, line)
+    if not sockets:
+        for tail in filter(None, (log_of(snapshot, container) for container in containers(pod))):
+            for line in tail.matching(_ANNOUNCEMENT):
+                if (match := _ANNOUNCEMENT.search(line)) and _is_own(port := int(match["port"])):
+                    sockets.append(
+                        ((match["host"] or "").strip("[]"), port)
+                    )  # "localhost" is often only a link to click
+                    evidence += quote_log(tail, line)
     reachable = set(_reachable(sockets))
     loopback = {port for _, port in sockets} - reachable
     return Listeners(tuple(sorted(reachable)), tuple(sorted(loopback)), tuple(evidence[:2]))

@@ -42,7 +42,8 @@ ASSET = re.compile(r"\.(css|m?js|png|jpe?g|svg|gif|webp|woff2?)$")
 _HEALTH_PATH = re.compile(r"(?i)/[_-]?(health\w*|read(y|iness)z?|live(ness|z)?|ping|up)(/\w*)?$")
 _NOT_FOUND = re.compile(r'\(2: No such file or directory\), client: .*request: "(\w+) (/[^\s?"]*)')
 """How nginx's error log records a 404."""
-_LOOP_REDIRECTS, _LOOP_SECONDS = 20, 3
+_LOOP_REDIRECTS = 20
+_LOOP_SECONDS = 3
 _OF_ONE_TASK = re.compile(r"(?i)\b(request|job|task|client|GET|POST|PUT|DELETE)\b")
 _ROUTINE = re.compile(r"(?i)heartbeat|health|checkpoint|alive|\b(cycle|loop|tick|poll)\b")
 _RETRY = re.compile(r"(?i)retry|try(ing)? again|attempt|transient|temporar")
@@ -66,8 +67,10 @@ _MAY_BE_OPTIONAL = ("file", "module", "variable", "localhost", "certificate")
 """The signatures of something that the program lacks, as opposed to an operation that was refused or killed."""
 _QUIET_SECONDS = 60
 _NEIGHBOURS = 2
-_FAILURE_SECONDS, _REFUSAL_SECONDS = 2, 0.3
-_STARTUP_SECONDS, _SLOW_START_SECONDS = 10, 120
+_FAILURE_SECONDS = 2
+_REFUSAL_SECONDS = 0.3
+_STARTUP_SECONDS = 10
+_SLOW_START_SECONDS = 120
 _TOO_SELDOM = "that is too seldom to tell"
 _MAX_KEPT = 8
 _QUOTED_RECORDS = 40
@@ -194,7 +197,8 @@ class _Log:
     """The records of one log, with what the verdicts share."""
 
     def __init__(self, records: Sequence[Record], run: Run, *, has_access_log: bool) -> None:
-        self._records, self._run = records, run
+        self._records = records
+        self._run = run
         requests = [(record.request, record) for record in records if record.request]
         answered = (one for one, _ in requests if one.status < 400)
         self._serves = not has_access_log or any(not one.is_probe or one.path in ("/", "") for one in answered)
@@ -234,7 +238,8 @@ class _Log:
                 yield replace(self._route(requests, refusals), since=requests[refusals.index(True)][1].time)
 
     def error(self, key: str, indexes: list[int]) -> LoggedError:
-        first, last = self._records[indexes[0]], self._records[indexes[-1]]
+        first = self._records[indexes[0]]
+        last = self._records[indexes[-1]]
         verdict, reason = self._verdict(indexes)
         is_complete = first.time - self._records[0].time > _interval(self._times(indexes)) * 2 + 1
         is_early = first.time - self._run.started <= _STARTUP_SECONDS
@@ -265,8 +270,10 @@ class _Log:
 
     def _route(self, requests: list[tuple[Request, Record]], failures: list[bool]) -> FailingRoute:
         failed = [pair for pair, has_failed in zip(requests, failures, strict=True) if has_failed]
-        (last, record), since = failed[-1], None if failures[0] else failed[0][1].time
-        rate, line = rate_text(failures), record.excerpt[0]
+        (last, record) = failed[-1]
+        since = None if failures[0] else failed[0][1].time
+        rate = rate_text(failures)
+        line = record.excerpt[0]
         first = failed[0][1].time
         return FailingRoute(
             last.method, last.path, last.status, len(failed), rate, line, since, self.refuses_all, record.time, first
@@ -321,7 +328,8 @@ class _Log:
 
     def _verdict_by_repetition(self, indexes: list[int]) -> tuple[Verdict, str]:
         """Weigh an error that nothing excuses. One that has stopped counts only if it seems to have ended the work."""
-        last, times = self._records[indexes[-1]], self._times(indexes)
+        last = self._records[indexes[-1]]
+        times = self._times(indexes)
         if len(indexes) < REPETITIONS:
             return ("final", "") if self._is_final(indexes[-1]) else ("isolated", _TOO_SELDOM)
         if self._run.now - last.time <= max(_QUIET_SECONDS, 5 * _interval(times)):
@@ -331,7 +339,8 @@ class _Log:
 
     def _was_never_let_in(self, index: int) -> bool:
         """Whether a server rejected the program's login at its start, and it has neither connected nor worked since."""
-        record, later = self._records[index], self._records[index + 1 :]
+        record = self._records[index]
+        later = self._records[index + 1 :]
         is_rejected = REJECTED_LOGIN.search(record.message) and re.search(r"(?i)connect", record.message)
         has_gone_on = any(self.is_success[index:]) or any(CONNECTED.search(other.message) for other in later)
         return bool(is_rejected) and record.time - self._run.started <= _STARTUP_SECONDS and not has_gone_on
@@ -378,7 +387,9 @@ class _Log:
     def redirect_loops(self) -> Iterator[FailingRoute]:
         """Yield the routes whose last requests are a burst of redirects, as from a client that follows a loop."""
         answered = any(one.status < 300 for requests in self._routes.values() for one, _ in requests)
-        for requests in () if answered else self._routes.values():
+        if answered:
+            return
+        for requests in self._routes.values():
             last = requests[-_LOOP_REDIRECTS:]
             is_burst = len(last) == _LOOP_REDIRECTS and last[-1][1].time - last[0][1].time <= _LOOP_SECONDS
             if is_burst and all(one.status in (301, 302, 307, 308) and one.path == last[0][0].path for one, _ in last):
@@ -409,11 +420,14 @@ class _Log:
 
     def _has_ended(self, indexes: list[int]) -> str:
         """Return the evidence that an error is over: it is overdue, and the program went on or has stopped waiting."""
-        times, last = self._times(indexes), self._records[indexes[-1]]
-        silence, interval = self._run.now - last.time, _interval(times)
+        times = self._times(indexes)
+        last = self._records[indexes[-1]]
+        silence = self._run.now - last.time
+        interval = _interval(times)
         if silence <= 2 * interval + 1:
             return ""
-        successes, is_remote = sum(self.is_success[indexes[-1] + 1 :]), is_outage(last.message)
+        successes = sum(self.is_success[indexes[-1] + 1 :])
+        is_remote = is_outage(last.message)
         if successes >= (REPETITIONS if is_remote or silence > 5 * interval else max(len(indexes), REPETITIONS)):
             return "it has stopped, and work has succeeded since"
         words = " ".join(last.excerpt)
@@ -440,7 +454,8 @@ class _Log:
 
     def _follows_probe(self, indexes: list[int]) -> str:
         """Recognize a server's complaint about its own health check, which comes once in each period."""
-        times, periods = self._times(indexes), self._run.probe_periods
+        times = self._times(indexes)
+        periods = self._run.probe_periods
         message = self._records[indexes[-1]].message
         if len(times) < REPETITIONS or not (
             HANG_UP.search(message) or (self._run.may_log_in and LOGIN.search(message))
@@ -463,11 +478,12 @@ class _Log:
 
     def _is_outweighed(self, indexes: list[int]) -> str:
         """Recognize an error that may be a failed operation, but is outnumbered by those that succeed."""
-        last, successes = self._records[indexes[-1]], sum(self.is_success[indexes[0] :])
+        last = self._records[indexes[-1]]
+        successes = sum(self.is_success[indexes[0] :])
         work = max(successes, steady := self._steady_work(indexes[0]))
         is_single = len(indexes) == 1 and last.time - self._run.started > _SLOW_START_SECONDS
         if is_bad_input(last.message) and (work >= len(indexes) / REPETITIONS or is_single):
-            return "it is about a client's input" + ", and other work succeeds" * bool(work)
+            return "it is about a client's input" + (", and other work succeeds" if work else "")
         is_known = is_well_known(last.message)
         if last.level == "warning" and not is_known:
             others = sum(not record.request and not record.is_failure for record in self._records[indexes[0] :])
@@ -490,7 +506,8 @@ class _Log:
 
     def _is_overcome(self, indexes: list[int]) -> str:
         """Recognize an error that is followed, each time, by a retry that succeeds or by a new connection."""
-        last, needed = self._records[indexes[-1]], max(len(indexes) - 1, 1)
+        last = self._records[indexes[-1]]
+        needed = max(len(indexes) - 1, 1)
         sequels = [slice(index + 1, index + 1 + REPETITIONS) for index in indexes]
         context = (record.message for record in self._records[indexes[0] : indexes[0] + 2])
         worked = (any(self.is_success[one]) or any(map(_PAST_TENSE.search, self._work[one])) for one in sequels)
@@ -508,7 +525,8 @@ class _Log:
 
     def _is_final(self, index: int) -> bool:
         """Whether the program has shown no sign of work since an exception, or since it said that it gives up."""
-        record, later = self._records[index], self._records[index + 1 :]
+        record = self._records[index]
+        later = self._records[index + 1 :]
         if record.level == "warning" or any(self.is_success[index + 1 :]):
             return False
         if any(words.search(" ".join(record.excerpt)) for words in (_GIVES_UP, _UNCAUGHT)):

@@ -71,14 +71,17 @@ async def read_log(
 
     Of a ready container only the last five minutes are read, which may give a tail without lines.
     """
-    pod, has_failed = ObjectRef.of(container.pod), bool(failed_exit(snapshot, container))
+    pod = ObjectRef.of(container.pod)
+    has_failed = bool(failed_exit(snapshot, container))
     is_well = bool(container.status.get("ready")) and not has_failed
     # The container may be restarted at any moment, which makes its failed run the previous one.
     orders = (True, False) if container.running else (False, True)
     for previous in orders if has_failed else (False,):
         log = _RunLog(client, pod, container.name, previous, seconds)
         for count in (_ANALYZED_LINES, _QUOTED_LINES):
-            window = [("tailLines", str(count)), *[("sinceSeconds", str(LOG_SECONDS))] * is_well]
+            window = [("tailLines", str(count))]
+            if is_well:
+                window.append(("sinceSeconds", str(LOG_SECONDS)))
             body = await log.read(window)
             if len(body) < _MAX_BYTES:  # else the limit has cut off the newest lines
                 break
@@ -136,7 +139,8 @@ def run_of(snapshot: Snapshot, container: Container) -> Run:
     started = (container.running or container.last_exit).get("startedAt")
     probes = [container.probe(kind) for kind in ("readiness", "liveness")]
     periods = tuple(probe.get("periodSeconds") or 10 for probe in probes if "exec" in probe or "tcpSocket" in probe)
-    passing, may_log_in = periods if container.status.get("ready") else (), any("exec" in probe for probe in probes)
+    passing = periods if container.status.get("ready") else ()
+    may_log_in = any("exec" in probe for probe in probes)
     paths = tuple(path for probe in probes if (path := (probe.get("httpGet") or {}).get("path", "/")) != "/")
     tests = (" ".join((probe.get("exec") or {}).get("command") or ()) for probe in probes if passing)
     refusals = tuple(text for test in tests for text in _refusals_of(snapshot, container, test))
@@ -203,6 +207,7 @@ def _timed_lines(body: bytes, now: float) -> Iterator[tuple[float, str]]:
         try:
             time = datetime.fromisoformat(stamp).timestamp()
         except ValueError:
-            time, text = now, line
+            time = now
+            text = line
         if text := without_sequences(text).rstrip()[:_MAX_LINE]:
             yield time, text

@@ -109,7 +109,8 @@ class _Parser:
     def __init__(self) -> None:
         self.records: list[Record] = []
         self._in_python_frames = self._is_chained = self._has_exception = False
-        self._frame, self._time = "", 0.0
+        self._frame = ""
+        self._time = 0.0
 
     def feed(self, time: float, line: str) -> None:
         last = self.records[-1] if self.records else None
@@ -158,11 +159,13 @@ class _Parser:
                 previous.excerpt += [line] if line.startswith("[SQL") and len(previous.excerpt) < _MAX_EXCERPT else []
                 return
         self._in_python_frames = self._is_chained = False
-        self._has_exception, self._frame = bool(EXCEPTION.match(line)), ""
+        self._has_exception = bool(EXCEPTION.match(line))
+        self._frame = ""
         self.records.append(record)
 
     def _name(self, record: Record, exception: str) -> None:
-        record.message, self._has_exception = exception, True
+        record.message = exception
+        self._has_exception = True
         record.excerpt = [*record.excerpt[:1], *filter(None, [self._frame]), exception]
 
 
@@ -224,7 +227,8 @@ def _structured(time: float, line: str) -> Record | None:
     message = ": ".join(dict.fromkeys(filter(None, parts)))[:1000]
     severity = severity_of_fields(document)
     level = _level(severity_of_fields(nested) if severity is None else severity)
-    status, request = str(first("status", "status_code", "statusCode", "response_code")), _request(message)
+    status = str(first("status", "status_code", "statusCode", "response_code"))
+    request = _request(message)
     if re.fullmatch(r"[1-5]\d\d", status) and (
         path := first("path", "url", "uri", "route") or first("res", "responseTime")
     ):

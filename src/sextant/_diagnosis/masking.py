@@ -50,7 +50,8 @@ def without_secrets(snapshot: Snapshot, finding: Finding) -> Finding:
 
     evidence = tuple(replace(one, text=masked(one.text)) for one in finding.evidence)
     facts = tuple(replace(fact, text=masked(fact.text)) for fact in finding.timeline)
-    cause, step = masked(finding.cause), masked(finding.next_step)
+    cause = masked(finding.cause)
+    step = masked(finding.next_step)
     return replace(finding, cause=cause, next_step=step, evidence=evidence, timeline=facts)
 
 

@@ -41,7 +41,8 @@ class MonitoringError(SextantError):
 
 def client_for(url: str, clock: Clock) -> HttpClient:
     """Return a client for a base URL, which may have a path, a user and a password. It obeys the proxy variables."""
-    origin, parts = Origin.parse(url), urlsplit(url)
+    origin = Origin.parse(url)
+    parts = urlsplit(url)
     login = basic_header(unquote(parts.username), unquote(parts.password or "")) if parts.username else ""
     return HttpClient(
         url,
@@ -206,7 +207,8 @@ def _origin(trace: JSONObject) -> Iterator[FailingSpan]:
     if not chains:
         return
     deepest, *callers = max(chains, key=len)
-    span, own = spans[deepest], resource(deepest)
+    span = spans[deepest]
+    own = resource(deepest)
     tags = _tags(span.get("tags"))
     fields = {key: value for log in span.get("logs") or () for key, value in _tags(log["fields"]).items()}
     code = tags.get("http.response.status_code") or tags.get("http.status_code")

@@ -40,7 +40,7 @@ class Container:
 
     @property
     def title(self) -> str:
-        return f"{'init ' * self.is_init}container {self.name}"
+        return f"init container {self.name}" if self.is_init else f"container {self.name}"
 
     @property
     def image_name(self) -> str:
@@ -269,7 +269,8 @@ def failed_exit(snapshot: Snapshot, container: Container) -> JSONObject:
 
 def has_ended_as_asked(container: Container) -> bool:
     """Whether a project's container was stopped or restarted by its user, or has succeeded and is not to run again."""
-    pod, restarts = container.pod, container.status.get("restartCount", 0)
+    pod = container.pod
+    restarts = container.status.get("restartCount", 0)
     if is_stopped(pod) or (container.running and 0 < restarts == requested_run(pod, container.name)):
         return True
     may_finish = bool(annotation(pod, STAYS_COMPLETED)) or stays_exited(pod, container.name, 0, restarts)
@@ -310,7 +311,8 @@ def references(pod: JSONObject) -> Iterator[Reference]:
             yield from refer("ConfigMap", source.get("configMap"), **in_volume)
     for container in containers(pod):
         for variable in container.spec.get("env") or ():
-            source, place = variable.get("valueFrom") or {}, f"variable {variable['name']} of {container.title}"
+            source = variable.get("valueFrom") or {}
+            place = f"variable {variable['name']} of {container.title}"
             yield from refer(
                 "Secret", source.get("secretKeyRef"), place, container=container.name, variable=variable["name"]
             )
@@ -416,7 +418,8 @@ def _is_retried(snapshot: Snapshot, job: JSONObject, failed: JSONObject) -> bool
 
     In a parallel Job a later pod may do other work, so its failures must not outnumber its successes either.
     """
-    status, is_parallel = status_of(job), (job["spec"].get("parallelism") or 1) > 1
+    status = status_of(job)
+    is_parallel = (job["spec"].get("parallelism") or 1) > 1
     if condition(job, "Failed", "True") or (is_parallel and status.get("failed", 0) > status.get("succeeded", 0)):
         return False
     created = meta.creation_timestamp(failed) or ""

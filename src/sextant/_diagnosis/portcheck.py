@@ -81,7 +81,8 @@ def _may_bind_loopback(snapshot: Snapshot, pod: JSONObject, port: int) -> bool:
     for container in containers(pod):
         settings += [command_line(container), *environment(snapshot, container).values()]
     lines = (line for tail in snapshot.logs_of(pod) for line in tail.lines)
-    with_port, bare = re.compile(rf"{_LOOPBACK}:{port}\b"), re.compile(rf"(?<!//){_LOOPBACK}(?!:\d)")
+    with_port = re.compile(rf"{_LOOPBACK}:{port}\b")
+    bare = re.compile(rf"(?<!//){_LOOPBACK}(?!:\d)")
     return any(map(with_port.search, (*settings, *lines))) or any(map(bare.search, settings))
 
 

@@ -31,7 +31,8 @@ def compare(replicas: Mapping[str, LogAnalysis], route: FailingRoute) -> Compari
         return Comparison()
     text = ", ".join(f"{failed} of {total} in pod {name}" for name, (failed, total) in tallies.items())
     shares = [failed / total for failed, total in tallies.values() if total >= REPETITIONS]
-    differs, advice = bool(shares) and max(shares) - min(shares) >= _CLEAR_DIFFERENCE, ""
+    differs = bool(shares) and max(shares) - min(shares) >= _CLEAR_DIFFERENCE
+    advice = ""
     if differs and route.status >= 500:
         advice = "The replicas answer this route differently: compare their versions, settings, nodes and local data."
     elif differs:

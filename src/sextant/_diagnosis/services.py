@@ -82,7 +82,8 @@ def templates_by_label(snapshot: Snapshot) -> dict[tuple[str, str, str], list[JS
 
 def selected_workloads(snapshot: Snapshot, service: JSONObject, namespace: str = "") -> list[JSONObject]:
     """Return the workloads whose pods the Service selects, or would select if it were in ``namespace``."""
-    index, selector = snapshot.derived(templates_by_label), selector_of(service)
+    index = snapshot.derived(templates_by_label)
+    selector = selector_of(service)
     groups = [index.get((namespace or meta.namespace(service), *label), []) for label in selector.items()]
     return [obj for obj in min(groups, key=len, default=[]) if selector.items() <= template_labels(obj).items()]
 
@@ -163,7 +164,8 @@ def _istio_routes(virtual_service: JSONObject) -> Iterator[Route]:
     for rule in (rule for protocol in ("http", "tls", "tcp") for rule in spec.get(protocol) or ()):
         for destination in (weighted.get("destination") or {} for weighted in rule.get("route") or ()):
             if service := mesh_host(destination.get("host", "*"), meta.namespace(virtual_service)):
-                port, subset = (destination.get("port") or {}).get("number"), destination.get("subset", "")
+                port = (destination.get("port") or {}).get("number")
+                subset = destination.get("subset", "")
                 for uri in [match.get("uri") or {} for match in rule.get("match") or [{}]]:
                     path = uri.get("exact") or uri.get("prefix") or "/"
                     yield Route(virtual_service, hosts, path, "exact" in uri, service, port, subset)

@@ -20,7 +20,8 @@ Sockets = Sequence[tuple[str, int]]
 
 async def application_sockets(pod: JSONObject) -> Sockets:
     """Return what a local pod listens on, without ``dev``'s relays, and its debugger, which also takes random ports."""
-    sockets, relayed = await asyncio.to_thread(listening_sockets, directory_of(pod)), _relayed_ports(pod)
+    sockets = await asyncio.to_thread(listening_sockets, directory_of(pod))
+    relayed = _relayed_ports(pod)
     sockets = [(address, port) for address, port in sockets if str(port) not in relayed and address != _RESOLVER]
     annotations = pod["metadata"].get("annotations") or {}
     if not any(key.startswith(DEBUG_PORT_ANNOTATION) for key in annotations):

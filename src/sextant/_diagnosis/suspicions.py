@@ -152,7 +152,8 @@ def _missed_by_postgres(container: Container, persistent: list[str]) -> Iterator
     version = re.search(r"(?:^|/)postg(?:res|is):(\d+)", container.spec.get("image", ""))
     if not version:
         return
-    home, folder = POSTGRES.data_folder, data_folder(container)
+    home = POSTGRES.data_folder
+    folder = data_folder(container)
     is_old = int(version[1]) < 18
     right, wrong = (f"{home}/data", home) if is_old else (home, f"{home}/data")
     is_affected = folder == home or (is_old and f"{folder}/".startswith(f"{right}/"))

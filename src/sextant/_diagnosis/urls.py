@@ -69,9 +69,10 @@ def follow(snapshot: Snapshot, url: URL) -> Destination:
     any_host = [route for route in exposed if not route.hosts]
     if published and not (any_host and published[0] in ingress_controllers(snapshot)):
         return Destination(tuple(map(ObjectRef.of, published)))
-    for app in apps(snapshot) if url.host in _LOCAL_HOSTS and not published else ():
-        if app.target_of(url.port):  # Docker's engine publishes ports itself
-            return Destination((app.ref, *map(ObjectRef.of, app.fronts)))
+    if url.host in _LOCAL_HOSTS and not published:
+        for app in apps(snapshot):
+            if app.target_of(url.port):  # Docker's engine publishes ports itself
+                return Destination((app.ref, *map(ObjectRef.of, app.fronts)))
     if any_host:
         return _through(any_host, url)
     if url.host in _LOCAL_HOSTS:
@@ -83,7 +84,8 @@ def follow(snapshot: Snapshot, url: URL) -> Destination:
 
 
 def _serves(route: Route, host: str) -> bool:
-    own, namespace = meta.name(route.owner), meta.namespace(route.owner)
+    own = meta.name(route.owner)
+    namespace = meta.namespace(route.owner)
     if route.owner["kind"] == "Ingress" and host in (f"{own}.localhost", f"{own}.{namespace}.localhost"):
         return True  # the addresses at which the bundled gateway publishes each Ingress
     return any(host == name or (name.startswith("*.") and host.endswith(name[1:])) for name in route.hosts)
@@ -128,7 +130,8 @@ def _through(candidates: list[Route], url: URL) -> Destination:
     if not matching:
         owner = ObjectRef.of(candidates[0].owner)
         paths = listing(f"{route.path} ({'Exact' if route.is_exact else 'Prefix'})" for route in candidates)
-        cause, step = f"no rule for {url.host} matches the path {url.path}", "Add the path, or match it by prefix."
+        cause = f"no rule for {url.host} matches the path {url.path}"
+        step = "Add the path, or match it by prefix."
         return Destination(route=owner, finding=Finding(owner, cause, step, (Evidence("spec", f"its paths: {paths}"),)))
     best = max(matching, key=lambda route: (route.is_exact, len(route.path)))
     services = (route.service for route in matching if route.owner is best.owner and route.path == best.path)
@@ -136,7 +139,8 @@ def _through(candidates: list[Route], url: URL) -> Destination:
 
 
 def _to_service(snapshot: Snapshot, ref: ObjectRef, url: URL) -> Destination:
-    service, finding = snapshot.find(ref), None
+    service = snapshot.find(ref)
+    finding = None
     if snapshot.lacks("Service", ref.namespace, ref.name):
         cause = f"Service {ref.name} does not exist in namespace {ref.namespace}"
         finding = Finding(ref, cause, "Correct the URL, or create the Service.", near_misses(snapshot, ref))

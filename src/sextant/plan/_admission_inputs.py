@@ -41,7 +41,8 @@ class _Parameterized(NamedTuple):
 def uncopied_inputs(snapshot: Snapshot) -> Iterator[Input]:
     """Yield what to read besides the snapshot's namespaces."""
     for one in _parameterized(snapshot):
-        namespace, name = one.reference.get("namespace"), one.reference.get("name")
+        namespace = one.reference.get("namespace")
+        name = one.reference.get("name")
         if namespace and not snapshot.has_seen(one.resource, namespace):
             labels = str(selector_from_label_selector(one.reference.get("selector") or {}))
             yield Input(

@@ -31,7 +31,9 @@ class SkippedCheck(Caveat):
     @classmethod
     def of(cls, what: str, text: str, *, group_resource: str = "", unread: ResourceType | None = None) -> Self:
         caveat = cls(text)
-        caveat.what, caveat.group_resource, caveat.unread = what, group_resource, unread
+        caveat.what = what
+        caveat.group_resource = group_resource
+        caveat.unread = unread
         return caveat
 
 

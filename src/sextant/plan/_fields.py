@@ -155,7 +155,8 @@ def _rank(field: FieldChange) -> int:
 def _lines(field: FieldChange) -> Iterator[str]:
     """Show a field. Of a list, such as a command line, only the items that go or come are shown."""
     if isinstance(field.old, list) and isinstance(field.new, list):
-        old, new = _with_joined_flags(field.old), _with_joined_flags(field.new)
+        old = _with_joined_flags(field.old)
+        new = _with_joined_flags(field.new)
         if items := _changed_script(old, new) or _changed_items(old, new):
             field = FieldChange(field.path, field.op, lines=tuple(items))
     if field.path.endswith(".image") and (step := _digest_step(field)):

@@ -18,7 +18,8 @@ class MadeSecret(NamedTuple):
 
 def made_secret(obj: JSONObject) -> MadeSecret | None:
     """Return the Secret of a SealedSecret, an ExternalSecret, a Certificate or Vault's kinds, valid or not."""
-    ref, spec = ObjectRef.of(obj), _mapping(obj, "spec")
+    ref = ObjectRef.of(obj)
+    spec = _mapping(obj, "spec")
     name: object = ref.name
     if (ref.group, ref.kind) == ("bitnami.com", "SealedSecret"):
         keys = {*_mapping(spec, "encryptedData"), *_mapping(_mapping(spec, "template"), "data")}

@@ -18,7 +18,10 @@ class NoScaleUp:
 
 @dataclass(slots=True)
 class Observations:
-    """``notes`` and ``not_checked`` pair a pod with what the report says of its workload."""
+    """What the stand-ins have observed during a rehearsal.
+
+    ``notes`` and ``not_checked`` pair a pod with what the report says of its workload.
+    """
 
     added_nodes: Counter[ObjectRef] = field(default_factory=Counter)
     """By NodePool or node group."""

@@ -30,7 +30,10 @@ _NAME = re.compile(r"[a-z\d]+([.-][a-z\d]+)*")
 
 
 class SchemaLocations:
-    """Searches the locations in their order. Raises PlanError for one that cannot be right."""
+    """Looks a kind's schema up in the given locations, in their order.
+
+    Raises PlanError for one that cannot be right.
+    """
 
     def __init__(self, locations: Sequence[str]) -> None:
         self.are_given = bool(locations)

@@ -61,7 +61,8 @@ def judged(report: Report, fail_on: Sequence[str], reasons: Mapping[str, str]) -
     """Return the report under a policy. ``reasons`` has the accepted IDs. An accepted problem leaves ``problems``."""
     findings = {identify(one): one for alike in _findings(report).values() for one in alike}
     groups = shared_ids(report)
-    accepted, unmatched = [], []
+    accepted = []
+    unmatched = []
     for key, reason in reasons.items():
         if key in findings:
             accepted.append(_acceptance(findings[key], reason))

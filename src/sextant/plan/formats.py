@@ -433,7 +433,8 @@ def _restart(report: Report, restart: Restart, subject: str, causes: Sequence[st
 
 def _unseen(alike: list[Unseen]) -> Item:
     """Return one line for all that is missing from the same namespaces for the same reason."""
-    unseen, affected = alike[0], ", ".join(dict.fromkeys(one.affects for one in alike))
+    unseen = alike[0]
+    affected = ", ".join(dict.fromkeys(one.affects for one in alike))
     where = f" in {listing(unseen.namespaces, 3)}" if unseen.namespaces else ""
     names = (name if name.startswith("*") else name.partition(".")[0] for one in alike for name in one.resources)
     return (f"? {listing(names, 3)}{where} ({unseen.reason}), so not checked: {affected}",)

@@ -41,7 +41,8 @@ class Redactor:
 
         It is idempotent and leaves ``obj`` as it is. A value that the API server would refuse stays invalid.
         """
-        redacted, values = dict(obj), list[str]()
+        redacted = dict(obj)
+        values = list[str]()
         for section in ("data", "stringData"):
             entries = obj.get(section)
             if isinstance(entries, dict):
@@ -77,10 +78,13 @@ class Redactor:
 
     def scrub(self, text: str) -> str:
         """Mask every value of at least 8 characters that was redacted before, in plain form or in base64."""
-        pieces, done = [], 0
+        pieces = []
+        done = 0
         for start in range(len(text) if self._lengths else 0):
             lengths = self._lengths.get(hash(text[start : start + _SHORTEST_SCRUBBED]))
-            for length in sorted(lengths, reverse=True) if lengths and start >= done else ():
+            if not lengths or not (start >= done):
+                continue
+            for length in sorted(lengths, reverse=True):
                 candidate = text[start : start + length]
                 if self._digest(candidate.encode(errors="replace")) in self._digests and candidate not in self._names:
                     pieces += [text[done:start], "(redacted)"]
@@ -119,7 +123,8 @@ class Redactor:
         """Redact a copy of the Secret or of one of its ``values``. A long annotation may be a compressed copy."""
         if not isinstance(text, str) or key.startswith(_PUBLIC_ANNOTATIONS):
             return text
-        copy, kept = _json_object(text.encode()), text
+        copy = _json_object(text.encode())
+        kept = text
         if copy and (copy.get("kind") == "Secret" or copy.keys() & {"data", "stringData"}):
             kept = orjson.dumps(self.secret(copy), option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
         unknown = kept

@@ -41,7 +41,9 @@ class Rehearsal:
 
     async def step(self) -> bool:
         """Skip to the next timer and run what it causes. Return False if nothing more would happen."""
-        clock, workers, mirror = self.cluster.clock, self.cluster.workers, self.cluster.mirror
+        clock = self.cluster.clock
+        workers = self.cluster.workers
+        mirror = self.cluster.mirror
         await self._wait_idle()
         deadline = clock.next_deadline()
         if deadline > mirror.written_at + _QUIET_SECONDS:
@@ -87,7 +89,8 @@ async def rehearsal(
 
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(temporary_directory("sextant-cluster-"))
-        cluster, logger = CopiedCluster(snapshot, scheduler_config, directory), logging.getLogger("sextant")
+        cluster = CopiedCluster(snapshot, scheduler_config, directory)
+        logger = logging.getLogger("sextant")
         logger.addHandler(cluster.failures)
         stack.callback(logger.removeHandler, cluster.failures)
         await stack.enter_async_context(cluster)

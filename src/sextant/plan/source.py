@@ -84,12 +84,15 @@ async def read_snapshot(
 
 
 class _Reader:
-    """Fills one snapshot."""
+    """Reads the source cluster into one snapshot."""
 
     def __init__(
         self, client: RestClient, snapshot: Snapshot, redactor: Redactor, progress: Callable[[str], None]
     ) -> None:
-        self._client, self._snapshot, self._redactor, self._progress = client, snapshot, redactor, progress
+        self._client = client
+        self._snapshot = snapshot
+        self._redactor = redactor
+        self._progress = progress
         self._gaps: dict[tuple[str, str], str] = {}
         self._skipped = Skipped()
         self._total = 0
@@ -213,7 +216,8 @@ class _Reader:
         return _without_old_releases(objects) if resource == SECRETS else objects
 
     def _kept(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
-        obj["apiVersion"], obj["kind"] = resource.api_version, resource.kind
+        obj["apiVersion"] = resource.api_version
+        obj["kind"] = resource.kind
         if meta.controller_of(obj):
             obj["metadata"].pop("managedFields", None)
         if resource == CONFIGMAPS and "release" in (obj.get("data") or ()):
@@ -232,7 +236,8 @@ class _Reader:
     ) -> list[JSONObject]:
         """List page by page. If the continue token expires, list again without pages, as client-go's pager does."""
         items: list[JSONObject] = []
-        token, limit = "", _PAGE_SIZE
+        token = ""
+        limit = _PAGE_SIZE
         patience = None if resource.group in _ESSENTIAL_GROUPS else _PATIENCE_SECONDS
         while True:
             try:
@@ -244,7 +249,9 @@ class _Reader:
                 if not token or not is_expired(error):
                     raise
                 self._total -= len(items)
-                items, token, limit = [], "", 0
+                items = []
+                token = ""
+                limit = 0
                 continue
             page["items"] = self._skipped.sift(resource, page.get("items") or ())
             _check_limit(self._total + _size(page), MAX_OBJECTS, "objects or more")

@@ -36,7 +36,9 @@ def is_finished_task(app: App | None) -> bool:
 
 def why_it_ends(app: App) -> str:
     """Return why a command has ended with code 0, if that shows."""
-    command, spec, lines = " ".join(app.words).strip(), app.container.spec, log_lines(app)
+    command = " ".join(app.words).strip()
+    spec = app.container.spec
+    lines = log_lines(app)
     if app.container.last_exit.get("exitCode") != 0:
         return ""
     if background := _BACKGROUND.search(command):

@@ -46,7 +46,8 @@ def notes(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _unshared_settings(app: App) -> Iterator[Finding]:
     """Note a worker that calls nobody and lacks the variables by which its twin, of the same image, finds a store."""
-    pod, image = app.container.pod, app.container.spec.get("image")
+    pod = app.container.pod
+    image = app.container.spec.get("image")
     if not app.is_compose or not app.container.running or app.listening.reachable or app.has_hidden_variables:
         return
     if not is_recorded(app.snapshot, pod) or flows_of(app.snapshot, pod):
@@ -67,14 +68,20 @@ def _unpublished(app: App, variable: str, port: int) -> Iterator[Finding]:
 
 
 def _separate_networks(failed: FailedCall) -> Finding | None:
-    client, server = failed.client, failed.server
+    client = failed.client
+    server = failed.server
     if not server or not server.container.running or not client.is_docker or server is client:
         return None
-    for app in (client, server) if failed.is_lookup else ():
-        mode = "host" if app.container.pod["spec"].get("hostNetwork") else app.state.network_mode if app.state else ""
-        if mode in ("host", "none") or (app.state and set(app.state.networks) == {"bridge"}):
-            cause = f"it cannot look up {failed.call.host}, as {app} has network_mode: {mode}, where no names resolve"
-            return failed.finding(cause, f"Put both on a network of your own in {app.file}.")
+    if failed.is_lookup:
+        for app in (client, server):
+            mode = (
+                "host" if app.container.pod["spec"].get("hostNetwork") else app.state.network_mode if app.state else ""
+            )
+            if mode in ("host", "none") or (app.state and set(app.state.networks) == {"bridge"}):
+                cause = (
+                    f"it cannot look up {failed.call.host}, as {app} has network_mode: {mode}, where no names resolve"
+                )
+                return failed.finding(cause, f"Put both on a network of your own in {app.file}.")
     if _share_network(client, server):
         return None
     step = f"List one network under networks of both in {client.file}. A service that lists none is on 'default' alone."
@@ -93,7 +100,9 @@ def _share_network(client: App, server: App) -> bool:
 
 def _too_early(failed: FailedCall) -> Finding | None:
     """Explain a client that gave up around the start of a server which accepts connections now."""
-    client, server, snapshot = failed.client, failed.server, failed.client.snapshot
+    client = failed.client
+    server = failed.server
+    snapshot = failed.client.snapshot
     if not server or not server.listening.reachable or failed.call.port not in (None, *server.listening.reachable):
         return None
     if ended := failed_exit(snapshot, client.container):
@@ -124,7 +133,8 @@ def _no_answer(app: App, failure: Failure) -> Iterator[Finding]:
     server = next((other for other in app.others if upstream and upstream[2] in other.hosts), None)
     if not upstream or not server:
         return
-    scheme, address = upstream[1], f"{server}:{upstream[3]}"
+    scheme = upstream[1]
+    address = f"{server}:{upstream[3]}"
     is_tls_port = upstream[3] in ("443", "8443", "9443") and server.listens_on(int(upstream[3]))
     if scheme == "http" and is_tls_port and failure.says("upstream prematurely closed|reset by peer|no valid HTTP"):
         cause = f"it speaks plain HTTP to {address}, which probably expects TLS"

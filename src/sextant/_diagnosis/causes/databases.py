@@ -121,7 +121,9 @@ def _redis_login(app: App, failure: Failure) -> Iterator[Finding]:
 def _unawaited_migration(app: App, failure: Failure) -> Iterator[Finding]:
     """Explain a service that ended for a missing table before the project's migrations had finished."""
     age = app.snapshot.age
-    for other in app.others if failure.kind == "schema" and app.container.terminated else ():
+    if failure.kind != "schema" or not app.container.terminated:
+        return
+    for other in app.others:
         ended = other.container.terminated
         is_later = age(ended.get("finishedAt")) < age(app.container.terminated.get("startedAt"))
         if other.is_migrating and is_later and ended.get("exitCode") == 0:
@@ -186,7 +188,9 @@ def _silent_client(server: App, failure: Failure) -> Iterator[Finding]:
 
 
 def _stray_files(app: App, failure: Failure) -> Iterator[Finding]:
-    for mount, path in mounted_paths(failure) if failure.kind == "lost-found" else ():
+    if failure.kind != "lost-found":
+        return
+    for mount, path in mounted_paths(failure):
         folder = app.snapshot.files.get(mount.on_host(path))
         inner = [str(one) for one in app.mounts if one.target.startswith(f"{path}/")]
         if contents := inner or (folder.entries if folder else ()):
@@ -203,7 +207,8 @@ def _outdated(database: _Database, variable: str) -> tuple[str, str] | None:
 
 
 def _unknown_database(database: _Database, wanted: str) -> tuple[str, str] | None:
-    server, (variable, created) = database.app, database.setting("DB|DATABASE")
+    server = database.app
+    (variable, created) = database.setting("DB|DATABASE")
     if created == wanted:
         return _outdated(database, variable)
     offer = f"{variable} of {server} is {created}" if created else f"no variable of {server} names one to create"
@@ -214,7 +219,8 @@ def _unknown_database(database: _Database, wanted: str) -> tuple[str, str] | Non
 
 
 def _refused_login(failure: Failure, database: _Database) -> tuple[str, str] | None:
-    client, server = failure.app, database.app
+    client = failure.app
+    server = database.app
     user_variable, created = database.setting("USER|USERNAME")
     user = named[1] if (named := failure.says(_USER)) else created
     is_root = user == database.engine.superuser == "root"

@@ -39,7 +39,9 @@ def healthcheck_of(app: App) -> JSONObject:
 
 
 def _judge(app: App) -> Iterator[Finding]:
-    snapshot, container, probe = app.snapshot, app.container, healthcheck_of(app)
+    snapshot = app.snapshot
+    container = app.container
+    probe = healthcheck_of(app)
     health = app.health
     events = container_events(snapshot, container, "Unhealthy")
     if health is Health.NONE:  # only recent events tell
@@ -94,7 +96,8 @@ def _wrong_address(app: App, test: str, output: str, *, has_given_up: bool) -> t
     named = _PORT.search(test)
     if not named and not re.search(r"http://(localhost|127\.0\.0\.1)(?!:)", test):
         return None
-    port, ports = int(named[1]) if named else 80, (*app.listening.reachable, *app.listening.loopback)
+    port = int(named[1]) if named else 80
+    ports = (*app.listening.reachable, *app.listening.loopback)
     if not app.listens_on(port):
         if (target := app.target_of(port)) not in (None, port):
             return f"it asks the published port {port}, but runs inside the container", f"Let the check use {target}."

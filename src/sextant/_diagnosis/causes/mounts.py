@@ -152,7 +152,9 @@ def _packages(app: App, failure: Failure) -> Iterator[Finding]:
     for folder, (manifest, error) in DEPENDENCY_FOLDERS.items():
         is_missing = failure.says(error) and failure.says(MISSING) and not failure.says(_SYSTEM_TOOL)
         is_foreign = folder == "node_modules" and failure.says("invalid ELF|another platform|NODE_MODULE_VERSION")
-        for mount in app.mounts if is_missing or is_foreign else ():
+        if not (is_missing or is_foreign):
+            continue
+        for mount in app.mounts:
             inner = f"{mount.target}/{folder}"
             if mount.source and not mount.host_path and mount.target.endswith(f"/{folder}"):
                 cause = f"a package is missing or unfit, perhaps because {mount} keeps those of its first start"
@@ -178,7 +180,9 @@ def _is_kind(app: App, path: str, kind: str) -> bool:
 
 
 def _absent_paths(failure: Failure) -> Iterator[tuple[Mount, str]]:
-    for mount, path in mounted_paths(failure) if failure.says(MISSING) else ():
+    if not failure.says(MISSING):
+        return
+    for mount, path in mounted_paths(failure):
         if mount.host_path and _is_kind(failure.app, mount.on_host(path), "absent"):
             yield mount, path
 
@@ -190,7 +194,9 @@ def _user(app: App) -> str:
 
 def _never_written(app: App, failure: Failure) -> Iterator[Finding]:
     """Explain a failed clean-up. A program removes files of its own making, which no mount has hidden."""
-    for mount, path in _absent_paths(failure) if failure.says(_REMOVAL) else ():
+    if not failure.says(_REMOVAL):
+        return
+    for mount, path in _absent_paths(failure):
         cause = f"it removes or moves {path}, which does not exist: writing it has failed, or it is gone already"
         step = f"See whether {_user(app)} may write to {mount.source}: a failed clean-up can hide the first error."
         yield failure.finding(cause, step)
@@ -208,7 +214,9 @@ def _in_subfolder(app: App, failure: Failure) -> Iterator[Finding]:
 
 def _lost_upload(app: App, failure: Failure) -> Iterator[Finding]:
     """Explain a failed look at an uploaded file. A failed ``open`` may as well be a write to a missing folder."""
-    for path in failure.paths if failure.kind == "file" and failure.says(r"\bl?stat\b") else ():
+    if failure.kind != "file" or not failure.says(r"\bl?stat\b"):
+        return
+    for path in failure.paths:
         if (upload := _UPLOADS.fullmatch(path)) and not app.mount_at(path):
             cause = f"{path} is missing, and {upload[1]} is on no volume, so uploads are lost when it is recreated"
             yield failure.finding(cause, f"Mount a volume at {upload[1]} in {app.file}.")
@@ -237,7 +245,9 @@ def _absent_file(app: App, failure: Failure) -> Iterator[Finding]:
 
 def _empty_sources(app: App, failure: Failure) -> Iterator[Finding]:
     folders = (app.container.spec.get("workingDir", ""), *_SOURCE_FOLDERS)
-    for mount in app.mounts if failure.says(f"{MISSING}|could not import") else ():
+    if not failure.says(f"{MISSING}|could not import"):
+        return
+    for mount in app.mounts:
         if mount.target in folders and _is_empty(app, mount.host_path):
             cause = f"{mount.source} is empty or did not exist, and {mount} hides whatever the image has there"
             yield failure.finding(cause, f"Correct or remove that mount in {app.file}.")
@@ -274,7 +284,9 @@ def _writing_step(app: App, mount: Mount) -> str:
 
 
 def _stale_volume(app: App, failure: Failure) -> Iterator[Finding]:
-    for mount, path in mounted_paths(failure) if app.is_built and failure.says(MISSING) else ():
+    if not app.is_built or not failure.says(MISSING):
+        return
+    for mount, path in mounted_paths(failure):
         if mount.source and not mount.host_path and path.endswith((".js", ".py", ".php", ".sh", ".jar", ".html")):
             cause = f"{path} is missing from {mount}, which hides the image's files and is not updated by a build"
             yield failure.finding(cause, f"Keep only data on volumes in {app.file}, or remove that volume.")

@@ -24,7 +24,8 @@ def read_access(snapshot: Snapshot) -> dict[tuple[ObjectRef, str], Access]:
     """Describe the paths by pod. Those that cannot be seen are left out, and no rule claims anything of them."""
     found = {}
     for app in apps(snapshot):
-        pod, errors = app.container.pod, all_errors(app)
+        pod = app.container.pod
+        errors = all_errors(app)
         if (
             not any(error.paths or app.is_docker for error in errors)
             or not app.container.running
@@ -43,8 +44,10 @@ def read_access(snapshot: Snapshot) -> dict[tuple[ObjectRef, str], Access]:
 
 def access_of(process: Path, path: str) -> Access | None:
     """Describe an absolute path, or else the last folder on the way that exists or bars it; None at a link."""
-    status, access = _status(process), None
-    user, groups = int(status["Uid"][-1]), set(map(int, (status["Gid"][-1], *status["Groups"])))
+    status = _status(process)
+    access = None
+    user = int(status["Uid"][-1])
+    groups = set(map(int, (status["Gid"][-1], *status["Groups"])))
     for reached, info in _walk(process / "root", PurePosixPath(path)):
         if stat.S_ISLNK(info.st_mode):
             return None

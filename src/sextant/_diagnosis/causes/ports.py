@@ -99,7 +99,9 @@ def _loopback(app: App) -> Finding | None:
 
 
 def _closed(app: App) -> Finding | None:
-    snapshot, targets, known = app.snapshot, _unserved_targets(app), app.listening
+    snapshot = app.snapshot
+    targets = _unserved_targets(app)
+    known = app.listening
     if not targets and not app.sockets and not known.reachable:
         flows = (one.call.flow for one in _callers(app))
         targets = [flow.port for flow in flows if flow and flow.outcome is Outcome.REFUSED]

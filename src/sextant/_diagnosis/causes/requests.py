@@ -45,7 +45,8 @@ def _faults(app: App) -> Iterator[Finding]:
 
 def _refused_host(failure: Failure) -> Finding | None:
     """Explain the refusal of a name of the project. A stranger's name is refused on purpose."""
-    app, host = failure.app, _REFUSED_HOST.search(failure.text)
+    app = failure.app
+    host = _REFUSED_HOST.search(failure.text)
     origin = failure.says(r"(https?://(localhost|127\.0\.0\.1)[:\d]*) does not match any trusted origins")
     if origin:
         cause = f"it refuses forms from {origin[1]}, which is neither the host that it is told nor a trusted origin"
@@ -69,7 +70,8 @@ def _too_large(route: FailingRoute, reason: Failure) -> Finding | None:
 
 
 def _unrouted(route: FailingRoute, reason: Failure) -> Finding | None:
-    proxy, prefix = reason.app, _API.match(route.path)
+    proxy = reason.app
+    prefix = _API.match(route.path)
     is_static = reason.says(r"No such file or directory\), client") or _OWN_405.search(route.line)
     if not prefix or not is_static or not _is_nginx(proxy) or _has_served(proxy, prefix[0]):
         return None
@@ -85,7 +87,8 @@ def _unrouted(route: FailingRoute, reason: Failure) -> Finding | None:
 
 def _other_prefix(route: FailingRoute, reason: Failure) -> Finding | None:
     """Compare the path in a proxy's log with that in the server's, if nothing under its prefix has been found."""
-    proxy, prefix = reason.app, _API.match(route.path)
+    proxy = reason.app
+    prefix = _API.match(route.path)
     if not prefix or route.status != 404 or not _is_nginx(proxy) or _has_served(proxy, prefix[0]):
         return None
     rest = route.path.removeprefix(prefix[0])
@@ -119,7 +122,8 @@ def _django_assets(route: FailingRoute, reason: Failure) -> Finding | None:
 
 def _unserved_assets(route: FailingRoute, reason: Failure) -> Finding | None:
     """Explain a folder of static files of which nginx has found none, as it has no mount there."""
-    proxy, prefix = reason.app, _ASSETS.match(route.path)
+    proxy = reason.app
+    prefix = _ASSETS.match(route.path)
     file = reason.says(r'open\(\) "([^"]+)" failed \(2:')
     if not prefix or not file or proxy.is_built or _has_served(proxy, prefix[0]) or proxy.mount_at(file[1]):
         return None

@@ -88,7 +88,8 @@ def _meets(app: App, goal: str) -> bool:
 
 def _unmeetable(waiting: App, server: App, goal: str) -> Finding | None:
     """Explain why a wait for a service that works has failed."""
-    snapshot, pod = server.snapshot, server.container.pod
+    snapshot = server.snapshot
+    pod = server.container.pod
     ready = snapshot.age((condition(pod, "Ready", "True") or {}).get("lastTransitionTime"))
     if not server.container.running or ready < _RELEASE_SECONDS:
         return None
@@ -100,7 +101,8 @@ def _unmeetable(waiting: App, server: App, goal: str) -> Finding | None:
     if not healthcheck_of(server):
         cause = f"it has no healthcheck, but {waiting} waits for it to be healthy"
         return server.finding(cause, f"Add one in {server.file}, or use the condition service_started.")
-    allowed, taken = seconds_in(pod, UNHEALTHY_AFTER), server.uptime - ready
+    allowed = seconds_in(pod, UNHEALTHY_AFTER)
+    taken = server.uptime - ready
     if allowed is not None and taken > allowed:
         cause = f"it took {taken:.0f} s to become healthy, but its healthcheck allows {allowed} s"
     elif server.state and all(_meets(*one) for one in waiting.dependencies.items()):

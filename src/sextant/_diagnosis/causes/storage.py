@@ -34,8 +34,11 @@ def wrong_owner(app: App, failure: Failure) -> Iterator[Finding]:
     """Compare the owner and mode of the paths in a denial or a failed write with the user that the program has."""
     is_denied = failure.kind == "permission" and app.container.last_exit.get("exitCode") != 126
     is_write = failure.kind in ("", "file") and failure.says(_WRITE)
-    for path in failure.paths if is_denied or is_write else ():
-        access, mount = app.snapshot.access.get((app.pods[0], path)), app.mount_at(path)
+    if not (is_denied or is_write):
+        return
+    for path in failure.paths:
+        access = app.snapshot.access.get((app.pods[0], path))
+        mount = app.mount_at(path)
         if not access or access.may_write or not (is_denied or mount):
             continue
         if not (mount and mount.is_read_only and access.may_read):
@@ -64,12 +67,15 @@ def unwritable_mounts(app: App) -> Iterator[str]:
 
 
 def _denial(access: Access) -> str:
-    verb, owner = "write to" if access.may_read else "read", f"user {access.owner}" if access.owner else "root"
+    verb = "write to" if access.may_read else "read"
+    owner = f"user {access.owner}" if access.owner else "root"
     return f"its user {access.user} may not {verb} {access.path}, which belongs to {owner} with mode {access.mode:o}"
 
 
 def _ungranted_secret(app: App, failure: Failure) -> Iterator[Finding]:
-    for path in failure.paths if failure.says(MISSING) else ():
+    if not failure.says(MISSING):
+        return
+    for path in failure.paths:
         if app.is_compose and path.startswith(_SECRETS) and not app.mount_at(path):
             given = listing(posixpath.basename(one.target) for one in app.mounts if one.target.startswith(_SECRETS))
             cause = f"it reads the secret {path.removeprefix(_SECRETS)}, but its secrets are: {given}"
@@ -78,13 +84,17 @@ def _ungranted_secret(app: App, failure: Failure) -> Iterator[Finding]:
 
 def _shared_data(app: App, failure: Failure) -> Iterator[Finding]:
     """Explain a lock by another pod on the same files, which may be a replica or its own predecessor."""
-    for mount in app.mounts if failure.kind == "lock" else ():
+    if failure.kind != "lock":
+        return
+    for mount in app.mounts:
         is_named = any(map(mount.covers, failure.paths)) or not failure.paths or re.match(_DATA_FOLDER, mount.target)
         users = (one for one in apps(app.snapshot) if one.project == app.project and mount in one.mounts)
         sharers = [
             (one, pod) for one in users for pod in one.replicas if pod is not app.container.pod and is_ready(pod)
         ]
-        for other, pod in sharers if mount.source and is_named else ():
+        if not mount.source or not is_named:
+            continue
+        for other, pod in sharers:
             holder = app.worded(str(other), f"pod {meta.name(pod)}")
             cause = f"its data is locked, and {holder} runs on the same files through {mount}"
             step = "Let one pod at a time use the volume: one replica with the Recreate strategy, or a StatefulSet."
@@ -93,7 +103,9 @@ def _shared_data(app: App, failure: Failure) -> Iterator[Finding]:
 
 def _mounted_elsewhere(app: App, failure: Failure) -> Iterator[Finding]:
     """Explain a missing file that the service has at another path, or that only another service has mounted."""
-    for path in failure.paths if failure.says(MISSING) and failure.kind != "interpreter" else ():
+    if not failure.says(MISSING) or failure.kind == "interpreter":
+        return
+    for path in failure.paths:
         name = posixpath.basename(path)
         if app.mount_at(path) or not path.startswith("/") or "." not in name:
             continue
@@ -106,7 +118,9 @@ def _mounted_elsewhere(app: App, failure: Failure) -> Iterator[Finding]:
             if posixpath.basename(actual) == name:
                 cause = f"it looks for {path}, but {ref} puts that file at {actual}"
                 yield failure.finding(cause, f"Make the path and the mount agree in {app.file}.")
-        for other in () if app.is_built or failure.says("connect") else app.others:
+        if app.is_built or failure.says("connect"):
+            continue
+        for other in app.others:
             if (theirs := other.mount_at(path)) and theirs.source:
                 cause = f"it looks for {path}, but lacks {theirs} that {other} has"
                 yield failure.finding(cause, f"If they are to share those files, mount it in both in {app.file}.")

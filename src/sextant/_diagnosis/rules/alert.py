@@ -21,7 +21,8 @@ _LABELS = {
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for alert in snapshot.alerts:
-        name, level = alert.labels.get("alertname", ""), alert.labels.get("severity", "")
+        name = alert.labels.get("alertname", "")
+        level = alert.labels.get("severity", "")
         if level in ("none", "info") or name in ("Watchdog", "InfoInhibitor"):
             continue
         ref = _subject(snapshot, alert.labels)

@@ -32,7 +32,9 @@ def _service(config: JSONObject) -> tuple[ObjectRef, ...]:
 
 
 def _check_webhook(snapshot: Snapshot, ref: ObjectRef, webhook: JSONObject) -> Iterator[Finding]:
-    for server in _service(webhook["clientConfig"]) if webhook.get("failurePolicy") != "Ignore" else ():
+    if webhook.get("failurePolicy") == "Ignore":
+        return
+    for server in _service(webhook["clientConfig"]):
         service = snapshot.find(server)
         if snapshot.lacks("Service", server.namespace, server.name):
             state = "does not exist"

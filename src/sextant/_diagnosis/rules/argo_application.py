@@ -19,7 +19,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _finding(ref: ObjectRef, status: JSONObject) -> Finding | None:
-    health, sync = _state(status, "health"), _state(status, "sync")
+    health = _state(status, "health")
+    sync = _state(status, "sync")
     operation = status.get("operationState") or {}
     evidence: tuple[Evidence, ...] = (Evidence("status", f"health: {health}, sync: {sync}", ref),)
     step = f"Correct what the message names, and sync again: {kubectl('describe', ref)}"

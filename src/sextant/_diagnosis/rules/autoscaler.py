@@ -15,7 +15,8 @@ _METRICS_SECONDS = 120
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for autoscaler in snapshot.all("HorizontalPodAutoscaler"):
-        ref, scaled = ObjectRef.of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
+        ref = ObjectRef.of(autoscaler)
+        scaled = autoscaler["spec"]["scaleTargetRef"]
         target = ObjectRef.named_by(scaled, ref.namespace)
         unable = condition(autoscaler, "AbleToScale", "False")
         blocked = unable or condition(autoscaler, "ScalingActive", "False") or {}

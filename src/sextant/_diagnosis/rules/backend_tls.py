@@ -34,7 +34,8 @@ def suspects(snapshot: Snapshot) -> Iterator[tuple[Route, JSONObject, int]]:
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for route, pod, number in suspects(snapshot):
-        ref, owner = ObjectRef.of(pod), ObjectRef.of(route.owner)
+        ref = ObjectRef.of(pod)
+        owner = ObjectRef.of(route.owner)
         if (ref, number) in snapshot.tls_ports:
             cause = f"it sends plain HTTP to {route.service}, whose pods serve TLS on port {number}"
             step = (

@@ -25,17 +25,23 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _advertised(failed: FailedCall) -> Finding | None:
     """Explain a client that asks a broker by its name, and is sent on to localhost."""
-    for broker in failed.client.others if failed.call.host in OWN_HOSTS and not failed.is_configured else ():
-        for name, value in broker.variables.items():
-            if "ADVERTISE" in name and any(value == own or f"{own}:{failed.call.port}" in value for own in OWN_HOSTS):
-                cause = f"it connects to {failed}, its own container, which {broker} advertises in {name}"
-                return failed.finding(cause, f"Advertise a listener at the host {broker} in {broker.file}, and use it.")
+    if failed.call.host in OWN_HOSTS and not failed.is_configured:
+        for broker in failed.client.others:
+            for name, value in broker.variables.items():
+                if "ADVERTISE" in name and any(
+                    value == own or f"{own}:{failed.call.port}" in value for own in OWN_HOSTS
+                ):
+                    cause = f"it connects to {failed}, its own container, which {broker} advertises in {name}"
+                    return failed.finding(
+                        cause, f"Advertise a listener at the host {broker} in {broker.file}, and use it."
+                    )
     return None
 
 
 def _loopback(failed: FailedCall) -> Finding | None:
     """Report localhost only if the port is another app's, or exists only on the machine."""
-    client, call = failed.client, failed.call
+    client = failed.client
+    call = failed.call
     is_own = client.listens_on(call.port) or (client.declares(call.port) and not client.container.is_store)
     if call.host not in OWN_HOSTS or is_own or failed.is_lookup or call.pod["spec"].get("hostNetwork"):
         return None
@@ -70,14 +76,19 @@ def _addresses(snapshot: Snapshot) -> tuple[set[str], set[str]]:
 
 def _dead_address(failed: FailedCall) -> Finding | None:
     """Explain an address in the range of pods, Services or Docker's containers, which none has."""
-    client, call, snapshot = failed.client, failed.call, failed.client.snapshot
-    address, (used, networks) = call.flow.address if call.flow else call.host, snapshot.derived(_addresses)
+    client = failed.client
+    call = failed.call
+    snapshot = failed.client.snapshot
+    address = call.flow.address if call.flow else call.host
+    (used, networks) = snapshot.derived(_addresses)
     is_dockers = client.is_docker and _DOCKER_RANGE.match(address) and failed.provider
     is_in_range = is_dockers or address.rsplit(".", 2)[0] in networks
     is_alive = address in used or any(address in other.hosts for other in client.others)
     if not is_in_range or is_alive or call.port == DNS_PORT or address.endswith(".0.1") or client.shared_networks:
         return None
-    nobody = client.worded("no service", "no Service or pod" + " that could be read" * (not snapshot.has_read("Pod")))
+    nobody = client.worded(
+        "no service", "no Service or pod" if snapshot.has_read("Pod") else "no Service or pod that could be read"
+    )
     server = failed.server or (failed.provider[0] if failed.provider else None)
     is_fixed = address == call.host and failed.is_configured
     if not is_fixed and server and server.container.running and server.uptime < client.uptime:
@@ -109,7 +120,8 @@ def _host_alias(snapshot: Snapshot, call: Call) -> Finding | None:
 
 
 def _proxy(snapshot: Snapshot, call: Call) -> Finding | None:
-    service, app = snapshot.find(call.service), snapshot.derived(by_pod).get(ObjectRef.of(call.pod))
+    service = snapshot.find(call.service)
+    app = snapshot.derived(by_pod).get(ObjectRef.of(call.pod))
     if not app or not service or not (is_headless(service) or service_port(service, call.port)):
         return None
     proxy = _proxy_for(app, call.host)

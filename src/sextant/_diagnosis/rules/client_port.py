@@ -28,7 +28,8 @@ def _absent_service_ports(snapshot: Snapshot) -> Iterator[Finding]:
             continue
         if call.service in snapshot.derived(owners) or (is_recorded(snapshot, call.pod) and not call.flow):
             continue
-        port, failure = service_port(service, call.port), network_failure(snapshot, call.pod, call.host)
+        port = service_port(service, call.port)
+        failure = network_failure(snapshot, call.pod, call.host)
         owner = workload(snapshot, call.pod)
         is_unconfirmed = not failure and (call.is_tentative or call.pod in backends(snapshot, service))
         if is_unconfirmed or (owner, call.service, call.port) in seen:  # a program's own URL is seldom called
@@ -48,7 +49,8 @@ def _absent_service_ports(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _closed_port(failed: FailedCall) -> Finding | None:
     """Explain a call that reaches a container at the very port that was called."""
-    server, port = failed.server, failed.call.port
+    server = failed.server
+    port = failed.call.port
     if not server or not port or failed.is_lookup or not failed.is_direct or server.listens_on(port):
         return None
     listening = server.listening

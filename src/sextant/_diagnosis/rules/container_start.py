@@ -115,16 +115,19 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         memory = str(container.limit("memory") or "")
         named = re.search(r'exec:? \\?"?([^"\\:]+)', message)
         command = named[1] if named else next(iter(container.spec.get("command") or ()), "")
-        cause, step = shorten(message.rpartition(": ")[2]), "Correct the container's spec as the message says."
+        cause = shorten(message.rpartition(": ")[2])
+        step = "Correct the container's spec as the message says."
         is_about_volume = "volume" in cause  # in the kubelet's or the runtime's words
         for pattern, template, remedy in _FAILURES:
             if re.search(pattern, message):
-                cause, step = template.format(command=f'"{shorten(command, 80)}"', memory=memory or None), remedy
+                cause = template.format(command=f'"{shorten(command, 80)}"', memory=memory or None)
+                step = remedy
                 is_about_volume = template in (_NOT_SHARED, _NO_MOUNT_POINT, _CANNOT_MOUNT)
                 break
         else:
             if memory.endswith("m") or (memory.isdecimal() and len(memory) < 7):
-                cause, step = f"its memory limit of {memory} is too low", _LOW_MEMORY
+                cause = f"its memory limit of {memory} is too low"
+                step = _LOW_MEMORY
                 is_about_volume = False
         if is_about_volume and (involved := _mounts_named(container, message)):
             cause += f" ({listing(involved)})"

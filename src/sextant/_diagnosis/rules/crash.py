@@ -81,8 +81,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _explain(snapshot: Snapshot, container: Container) -> Finding:
-    ended, tail, pod = container.last_exit, log_of(snapshot, container), ObjectRef.of(container.pod)
-    code, lines = ended.get("exitCode", 0), [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
+    ended = container.last_exit
+    tail = log_of(snapshot, container)
+    pod = ObjectRef.of(container.pod)
+    code = ended.get("exitCode", 0)
+    lines = [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
     line, signature = key_line(lines)
     if not signature and tail and tail.analysis and (exception := key_line([tail.analysis.exception]))[0]:
         line, signature = exception  # its stack trace may be longer than the quoted lines
@@ -149,7 +152,8 @@ def configuration_hints(
     snapshot: Snapshot, container: Container, line: str, signature: Signature | None
 ) -> list[Evidence]:
     """Describe the parts of the pod's spec that commonly lead to the logged error."""
-    kind, hints = signature.name if signature else "", []
+    kind = signature.name if signature else ""
+    hints = []
     security = {**(container.pod["spec"].get("securityContext") or {}), **(container.spec.get("securityContext") or {})}
     values = environment(snapshot, container)
     if kind == "read-only":
@@ -197,7 +201,8 @@ def _identity(container: Container, security: JSONObject, line: str) -> Iterator
 def _service_links(snapshot: Snapshot, container: Container, line: str, own: list[str]) -> Iterator[str]:
     """Name the Services' variables that the error quotes, or that have the program's name and are not set in env."""
     for service in snapshot.in_namespace("Service", meta.namespace(container.pod)):
-        name, address = meta.name(service), service["spec"].get("clusterIP")
+        name = meta.name(service)
+        address = service["spec"].get("clusterIP")
         variable = f"{name.upper().replace('-', '_')}_PORT"
         has_address = address not in (None, "", "None")
         is_set = container.pod["spec"].get("enableServiceLinks", True) and has_address and variable not in own
@@ -226,11 +231,13 @@ def _unshared_files(container: Container) -> Iterator[str]:
 def _source_of(snapshot: Snapshot, container: Container, variable: str) -> str:
     """Name the ConfigMap's key from which a variable has its value, if it has."""
     is_literal = any(one["name"] == variable and "value" in one for one in container.spec.get("env") or ())
-    for used in () if is_literal else reversed(list(references(container.pod))):
-        key, data = used.key or variable, (snapshot.find(used.target) or {}).get("data") or ()
-        may_set_it = used.container == container.name and used.variable in ("", variable)
-        if used.target.kind == "ConfigMap" and may_set_it and key in data:
-            return f", from the key {key} of {used.target}"
+    if not is_literal:
+        for used in reversed(list(references(container.pod))):
+            key = used.key or variable
+            data = (snapshot.find(used.target) or {}).get("data") or ()
+            may_set_it = used.container == container.name and used.variable in ("", variable)
+            if used.target.kind == "ConfigMap" and may_set_it and key in data:
+                return f", from the key {key} of {used.target}"
     return ""
 
 
@@ -250,7 +257,9 @@ def _origins(snapshot: Snapshot, container: Container, line: str) -> Iterator[st
         setting = re.compile(
             rf"""(?m)^[ \t"-]{{0,40}}([\w.-]{{1,80}})"? ?[:=] ?["']?{re.escape(value)}["']?[,;]?\r?$"""
         )
-        for ref, key, _, text in () if word.lower() in _SCHEMA_OBJECTS else mounted_keys(snapshot, container):
+        if word.lower() in _SCHEMA_OBJECTS:
+            continue
+        for ref, key, _, text in mounted_keys(snapshot, container):
             if not key.endswith((".py", ".js", ".rb")) and (match := setting.search(text)):
                 yield f"the quoted value is that of {match[1]} in the key {key} of {ref}"
     yield from mounted_sources(snapshot, container, line)

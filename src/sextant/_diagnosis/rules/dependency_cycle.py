@@ -37,12 +37,13 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _is_waiting(snapshot: Snapshot, call: Call) -> bool:
     """Whether an init container, a readiness probe or a logged failure ties the pod's readiness to the call."""
-    for container in containers(call.pod) if not is_ready(call.pod) and not call.member else ():
-        is_blocked = container.running and (container.is_init or not container.status.get("ready"))
-        if container.name == call.evidence.container and is_blocked:
-            failure = network_failure(snapshot, call.pod, call.host)
-            is_needed = container.is_init or call.is_probe or any(call.host in found.text for found in failure)
-            return is_needed and snapshot.age(container.running.get("startedAt")) > _WAITING_SECONDS
+    if not is_ready(call.pod) and not call.member:
+        for container in containers(call.pod):
+            is_blocked = container.running and (container.is_init or not container.status.get("ready"))
+            if container.name == call.evidence.container and is_blocked:
+                failure = network_failure(snapshot, call.pod, call.host)
+                is_needed = container.is_init or call.is_probe or any(call.host in found.text for found in failure)
+                return is_needed and snapshot.age(container.running.get("startedAt")) > _WAITING_SECONDS
     return False
 
 
@@ -56,7 +57,9 @@ def _shortest_cycle(waits: dict[ObjectRef, list[tuple[Call, ObjectRef]]], start:
     paths: list[tuple[ObjectRef, list[Call]]] = [(start, [])]
     seen = {start}
     for current, path in paths:
-        for call, server in waits.get(current, ()) if len(path) < _MAX_LENGTH else ():
+        if not (len(path) < _MAX_LENGTH):
+            continue
+        for call, server in waits.get(current, ()):
             if server == start:
                 return [*path, call]
             if server not in seen:

@@ -13,7 +13,8 @@ from sextant.apimachinery.labels import selector_from_label_selector
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     cordoned = {meta.name(node) for node in snapshot.all("Node") if node["spec"].get("unschedulable")}
     for budget in snapshot.all("PodDisruptionBudget"):
-        ref, status = ObjectRef.of(budget), status_of(budget)
+        ref = ObjectRef.of(budget)
+        status = status_of(budget)
         if status.get("disruptionsAllowed") or not status.get("expectedPods"):
             continue
         pods = snapshot.select_pods(ref.namespace, selector_from_label_selector(budget["spec"].get("selector")))

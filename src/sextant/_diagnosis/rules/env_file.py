@@ -30,7 +30,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _files(snapshot: Snapshot, container: Container, ref: ObjectRef) -> Iterator[Finding]:
     """Yield a finding for each key that is a file. It is an error if the log misses a variable, else it is info."""
-    tail, owner = log_of(snapshot, container), workload(snapshot, container.pod)
+    tail = log_of(snapshot, container)
+    owner = workload(snapshot, container.pod)
     lines = tail.lines if tail else ()
     defined = {*environment(snapshot, container), *(variable["name"] for variable in container.spec.get("env") or ())}
     command = "secret generic" if ref.kind == "Secret" else "configmap"

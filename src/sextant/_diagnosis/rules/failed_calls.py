@@ -35,7 +35,10 @@ _FOR_BROWSERS = re.compile(r"(VITE|REACT_APP|VUE_APP|NG_APP|GATSBY|OTEL)_")
 
 @dataclass(frozen=True, slots=True)
 class FailedCall:
-    """``logged`` is the client's error, which may be empty. Unless ``is_named``, it is presumed to be this call's."""
+    """A call that an app fails to make.
+
+    ``logged`` is the client's error, which may be empty. Unless ``is_named``, it is presumed to be this call's.
+    """
 
     call: Call
     logged: Failure
@@ -80,7 +83,8 @@ class FailedCall:
     @property
     def provider(self) -> tuple[App, int | str] | None:
         """The other app that has the call's port, with the port that reaches it; without a port, the one database."""
-        port, wanted = self.call.port, self.client.dependencies
+        port = self.call.port
+        wanted = self.client.dependencies
         others = sorted(self.client.others, key=lambda other: other not in wanted)
         if port is None:
             databases = [
@@ -125,7 +129,8 @@ def failed_calls_by_server(snapshot: Snapshot) -> dict[App | None, list[FailedCa
 
 def _from_flows(app: App, errors: list[Failure]) -> list[FailedCall]:
     """Return the recorded failures: only those that an error names, if it names any."""
-    named, others = [], []
+    named = []
+    others = []
     for call in own_calls(app):
         if call.flow and (error := next((one for one in errors if is_named_in(call.flow, one.text)), None)):
             named.append(FailedCall(call, error))
@@ -135,7 +140,8 @@ def _from_flows(app: App, errors: list[Failure]) -> list[FailedCall]:
 
 
 def _from_log(app: App, errors: list[Failure]) -> list[FailedCall]:
-    snapshot, pod = app.snapshot, app.container.pod
+    snapshot = app.snapshot
+    pod = app.container.pod
     failed = [one for one in errors if _NO_CONNECTION.search(one.text) or _WAITING.search(one.text)]
     if is_recorded(snapshot, pod):  # flows have all but Unix sockets, and a server's answer that it is starting
         failed = [one for one in failed if _LOCAL_SOCKET.search(one.text) or one.says("is starting up")]

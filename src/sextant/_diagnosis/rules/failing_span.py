@@ -65,7 +65,8 @@ def _by_name(snapshot: Snapshot) -> dict[str, list[ObjectRef]]:
 
 def _source(snapshot: Snapshot, resource: Mapping[str, str]) -> ObjectRef | None:
     """Return the workload that a span's resource attributes describe; None if its pod has been replaced since."""
-    namespace, name = resource.get("k8s.namespace.name", ""), resource.get("service.name", "")
+    namespace = resource.get("k8s.namespace.name", "")
+    name = resource.get("service.name", "")
     if namespace and (pod_name := resource.get("k8s.pod.name")):
         pod = snapshot.get("Pod", namespace, pod_name)
         return workload(snapshot, pod) if pod else None

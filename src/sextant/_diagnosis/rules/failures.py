@@ -33,7 +33,7 @@ MISSING = (
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """One message. ``kind`` is the name of its signature, if it is well known."""
+    """One message with which a service fails. ``kind`` is the name of its signature, if it is well known."""
 
     app: App
     text: str
@@ -62,7 +62,8 @@ class Failure:
     @property
     def rule(self) -> str:
         """The rule that sees how the app fails, if any. Its explanations have the same name in JSON."""
-        snapshot, container = self.app.snapshot, self.app.container
+        snapshot = self.app.snapshot
+        container = self.app.container
         if start_failure(snapshot, container):
             return "container-start"
         if LOOKUP_FAILURE.search(self.text):
@@ -135,7 +136,9 @@ def _kind(text: str) -> str:
 
 def _last_words(app: App) -> list[str]:
     """Return the error with which a program has ended, and the lines that say the same in more detail."""
-    snapshot, container, lines = app.snapshot, app.container, log_lines(app)
+    snapshot = app.snapshot
+    container = app.container
+    lines = log_lines(app)
     if message := start_failure(snapshot, container):
         return [message]
     if (tail := log_of(snapshot, container)) and tail.complaint:

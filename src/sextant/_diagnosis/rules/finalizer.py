@@ -24,7 +24,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     stuck: set[str] = set()
     busy: set[str] = set()
     for obj in sorted(deleted, key=lambda found: found["kind"] == "Namespace"):
-        ref, seconds = ObjectRef.of(obj), snapshot.age(meta.deletion_timestamp(obj))
+        ref = ObjectRef.of(obj)
+        seconds = snapshot.age(meta.deletion_timestamp(obj))
         if seconds > _FINALIZER_SECONDS and (finding := _blocker(snapshot, obj, seconds)):
             (busy if finding.severity == "info" else stuck).add(ref.namespace)
             yield finding
@@ -44,7 +45,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _grace_period(pod: JSONObject, remaining: float) -> Iterator[Finding]:
     """Report a pod that takes longer to stop than the default grace period would allow."""
-    ref, period = ObjectRef.of(pod), pod["metadata"].get("deletionGracePeriodSeconds") or 0
+    ref = ObjectRef.of(pod)
+    period = pod["metadata"].get("deletionGracePeriodSeconds") or 0
     if period - remaining > _DEFAULT_GRACE_SECONDS and (
         running := [found for found in containers(pod) if found.running]
     ):
@@ -65,7 +67,8 @@ def _claim_users(snapshot: Snapshot) -> dict[ObjectRef, list[JSONObject]]:
 
 
 def _blocker(snapshot: Snapshot, obj: JSONObject, seconds: float) -> Finding | None:
-    ref, finalizers = ObjectRef.of(obj), meta.finalizers(obj)
+    ref = ObjectRef.of(obj)
+    finalizers = meta.finalizers(obj)
     evidence = (Evidence("status", f"deleted {seconds:.0f} s ago; finalizers: {listing(finalizers)}", ref),)
     users = snapshot.derived(_claim_users).get(ref, []) if "kubernetes.io/pvc-protection" in finalizers else []
     if staying := [ObjectRef.of(pod) for pod in users if not meta.deletion_timestamp(pod)]:
@@ -93,7 +96,8 @@ def _blocker(snapshot: Snapshot, obj: JSONObject, seconds: float) -> Finding | N
 
 def _cleanup(snapshot: Snapshot, obj: JSONObject, finalizers: str, evidence: tuple[Evidence, ...]) -> Finding:
     """Tell a controller that is at work from one that fails and from one that is gone, by the object's events."""
-    ref, seconds = ObjectRef.of(obj), snapshot.age(meta.deletion_timestamp(obj))
+    ref = ObjectRef.of(obj)
+    seconds = snapshot.age(meta.deletion_timestamp(obj))
     events = [event for event in snapshot.events(obj) if snapshot.age(last_seen(event)) <= seconds][-1:]
     if ref.kind == "Pod":  # its events are the kubelet's
         events = []

@@ -58,7 +58,8 @@ def _refusals(obj: JSONObject, status: JSONObject, affected: tuple[ObjectRef, ..
 
 
 def _check_gateway(snapshot: Snapshot, gateway: JSONObject, routes: tuple[ObjectRef, ...]) -> Iterator[Finding]:
-    ref, name = ObjectRef.of(gateway), gateway["spec"].get("gatewayClassName", "")
+    ref = ObjectRef.of(gateway)
+    name = gateway["spec"].get("gatewayClassName", "")
     if snapshot.lacks("GatewayClass", "", name) and not condition(gateway, "Accepted", "True"):
         cause = f"no controller serves it: GatewayClass {name} does not exist"
         yield Finding(ref, cause, "Install that controller, or name an existing class.", (), routes).coded(
@@ -76,7 +77,8 @@ def _check_gateway(snapshot: Snapshot, gateway: JSONObject, routes: tuple[Object
 
 
 def _check_istio(snapshot: Snapshot, virtual_service: JSONObject) -> Iterator[Finding]:
-    ref, spec = ObjectRef.of(virtual_service), virtual_service.get("spec") or {}
+    ref = ObjectRef.of(virtual_service)
+    spec = virtual_service.get("spec") or {}
     for text in (name for name in spec.get("gateways") or () if name != "mesh" and "." not in name):
         namespace, _, name = text.rpartition("/")
         if snapshot.lacks(ISTIO_GATEWAY, namespace or ref.namespace, name):

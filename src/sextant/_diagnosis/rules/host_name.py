@@ -38,7 +38,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _presumed(app: App) -> Iterator[FailedCall]:
     """Yield the lookups that probably fail: a stuck init container's, and without flows, misspelt or silent ones."""
-    snapshot, pod, log = app.snapshot, app.container.pod, analysis_of(app.snapshot, app.container)
+    snapshot = app.snapshot
+    pod = app.container.pod
+    log = analysis_of(app.snapshot, app.container)
     if app.is_stopped or not (app.container.running or app.container.last_exit):
         return
     for call in own_calls(app):
@@ -60,7 +62,9 @@ def _is_waiting(app: App) -> bool:
 
 
 def _explain(failed: FailedCall) -> Finding | None:
-    call, snapshot, spec = failed.call, failed.client.snapshot, failed.call.pod["spec"]
+    call = failed.call
+    snapshot = failed.client.snapshot
+    spec = failed.call.pod["spec"]
     aliases = (name for alias in spec.get("hostAliases") or () for name in alias.get("hostnames") or ())
     is_address = call.host.rpartition(".")[2].isdecimal()
     if is_address or call.host in (*OWN_HOSTS, *aliases, meta.name(call.pod), spec.get("hostname")):
@@ -113,7 +117,8 @@ def _hints(snapshot: Snapshot, service: ObjectRef) -> tuple[Evidence, ...]:
 
 def _missing(failed: FailedCall, service: ObjectRef) -> Finding:
     snapshot = failed.client.snapshot
-    hints, step = _hints(snapshot, service), "Correct the name, or create the Service."
+    hints = _hints(snapshot, service)
+    step = "Correct the name, or create the Service."
     if service in deletions(snapshot, service.namespace, "Service"):
         step = "Create the Service again, or connect to the one that replaces it."
         return _finding(failed, f"{service} was deleted", step, *hints)
@@ -128,20 +133,26 @@ def _missing(failed: FailedCall, service: ObjectRef) -> Finding:
 
 def _unknown_to_docker(failed: FailedCall) -> Finding | None:
     """Word a missing name for Docker, where networks take the place of namespaces."""
-    client, host, networks = failed.client, failed.call.host, listing(failed.client.shared_networks)
+    client = failed.client
+    host = failed.call.host
+    networks = listing(failed.client.shared_networks)
     if not failed.is_lookup and (client.shared_networks or not failed.logged.text):
         return None
     meant = str(failed.provider[0]) if failed.provider else closest(host.replace("_", "-"), map(str, client.others))
-    for service in () if meant else client.snapshot.all("Service"):
-        project = annotation(service, COMPOSE_PROJECT_ANNOTATION)
-        if project and host in (annotation(service, SERVICE_ANNOTATION), *listed_names(service, DNS_ALIASES)):
-            cause = f"it connects to {host}, a service of the project {project}, which is on none of its networks"
-            return failed.finding(cause, "If that one is meant, see that it runs, and put both on an external network.")
+    if not meant:
+        for service in client.snapshot.all("Service"):
+            project = annotation(service, COMPOSE_PROJECT_ANNOTATION)
+            if project and host in (annotation(service, SERVICE_ANNOTATION), *listed_names(service, DNS_ALIASES)):
+                cause = f"it connects to {host}, a service of the project {project}, which is on none of its networks"
+                return failed.finding(
+                    cause, "If that one is meant, see that it runs, and put both on an external network."
+                )
     step = f"If {meant} is meant, use that name." if meant else f"Use a service's name ({listing(client.others)})."
     if client.shared_networks:
         cause = f"it connects to {host}, a name that it finds neither in its project nor on the network {networks}"
         return failed.finding(cause, f"{step} If it is another project's, start that, and put it on {networks}.")
-    step += f" Otherwise add {host} to {client.file}, or start it with its profile." * client.is_compose
+    if client.is_compose:
+        step += f" Otherwise add {host} to {client.file}, or start it with its profile."
     return failed.finding(f"it connects to {host}, but no service that was started has that name", step)
 
 
@@ -170,7 +181,8 @@ def _is_dns_down(snapshot: Snapshot) -> bool:
 
 def unresolvable(snapshot: Snapshot, call: Call, ref: ObjectRef) -> tuple[str, str] | None:
     """Return why the name of an existing Service does not resolve, and the next step."""
-    spec, service = call.pod["spec"], snapshot.find(ref)
+    spec = call.pod["spec"]
+    service = snapshot.find(ref)
     policy = spec.get("dnsPolicy", "ClusterFirst")
     if spec.get("hostNetwork") and policy == "ClusterFirst":
         return "with hostNetwork, the pod uses the node's DNS", "Set dnsPolicy: ClusterFirstWithHostNet."
@@ -204,7 +216,8 @@ def _absent_member(snapshot: Snapshot, call: Call, namespace: str) -> tuple[str,
     stateful_set = snapshot.get("StatefulSet", namespace, name)
     if not stateful_set or not ordinal.isdecimal() or not snapshot.has_read("Pod", namespace):
         return None
-    spec, ref = stateful_set["spec"], ObjectRef.of(stateful_set)
+    spec = stateful_set["spec"]
+    ref = ObjectRef.of(stateful_set)
     replicas = spec.get("replicas", 1)
     if int(ordinal) >= replicas + (spec.get("ordinals") or {}).get("start", 0):
         return f"{ref} has no such pod with replicas: {replicas}", "Correct the name, or scale the StatefulSet."

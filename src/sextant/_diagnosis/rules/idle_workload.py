@@ -13,15 +13,19 @@ from sextant.apimachinery import meta
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for deployment in snapshot.all("Deployment"):
-        ref, spec = ObjectRef.of(deployment), deployment["spec"]
+        ref = ObjectRef.of(deployment)
+        spec = deployment["spec"]
         status = status_of(deployment)
-        updated, wanted = status.get("updatedReplicas", 0), spec.get("replicas", 1)
+        updated = status.get("updatedReplicas", 0)
+        wanted = spec.get("replicas", 1)
         if spec.get("paused") and updated < wanted and (status.get("replicas") or not awaits_start(deployment)):
             evidence = (Evidence("status", f"{updated} of {wanted} replicas have the current template", ref),)
             severity: Severity = "info" if status.get("availableReplicas", 0) >= wanted else "warning"
             yield Finding(ref, "its rollout is paused", kubectl("rollout resume", ref), evidence, severity=severity)
     for obj in (*snapshot.all("StatefulSet"), *snapshot.all("DaemonSet")):
-        ref, status, strategy = ObjectRef.of(obj), status_of(obj), obj["spec"].get("updateStrategy") or {}
+        ref = ObjectRef.of(obj)
+        status = status_of(obj)
+        strategy = obj["spec"].get("updateStrategy") or {}
         is_held = strategy.get("type") == "OnDelete" or (strategy.get("rollingUpdate") or {}).get("partition")
         total = status.get("replicas") or status.get("currentNumberScheduled", 0)
         if is_held and (status.get("updatedReplicas") or status.get("updatedNumberScheduled", 0)) < total:

@@ -70,7 +70,8 @@ _FAILURES = (
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for container in snapshot.derived(troubled_containers):
-        reason, image = container.waiting.get("reason"), container.spec.get("image", "")
+        reason = container.waiting.get("reason")
+        image = container.spec.get("image", "")
         if reason not in _WAITING:
             continue
         events = [event.get("message", "") for event in container_events(snapshot, container, "Failed")]
@@ -82,7 +83,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         state, step = next(entry[1:] for entry in _FAILURES if re.search(entry[0], words, re.IGNORECASE))
         is_denied = state in (_DENIED, _LOGIN_DENIED)
         evidence = [Evidence("status", shorten(report, 500), ObjectRef.of(container.pod), container.name)]
-        cause, present = f"image {image} {state}", snapshot.derived(_present_images)
+        cause = f"image {image} {state}"
+        present = snapshot.derived(_present_images)
         if image in present and container.spec.get("imagePullPolicy") == "Always":
             cause += "; it is on a node, but imagePullPolicy is Always"
             step = "Set imagePullPolicy: IfNotPresent, or push the image."

@@ -72,8 +72,10 @@ def _write_order(event: JSONObject) -> tuple[int, str]:
 
 
 def _unserved(snapshot: Snapshot, ingress: JSONObject) -> Iterator[Finding]:
-    ref, classes = ObjectRef.of(ingress), snapshot.all("IngressClass")
-    name, legacy = ingress["spec"].get("ingressClassName"), meta.annotations(ingress).get("kubernetes.io/ingress.class")
+    ref = ObjectRef.of(ingress)
+    classes = snapshot.all("IngressClass")
+    name = ingress["spec"].get("ingressClassName")
+    legacy = meta.annotations(ingress).get("kubernetes.io/ingress.class")
     age = snapshot.age_of(ingress)
     known = (Evidence("spec", f"IngressClasses: {listing(map(meta.name, classes))}"),)
     step = f"Install an Ingress controller, or name an existing class: {kubectl('edit', ref)}"

@@ -22,7 +22,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     for container in snapshot.derived(troubled_containers):
         if not container.is_init or not container.running or failed_exit(snapshot, container):
             continue
-        pod, seconds = container.pod, snapshot.age(container.running.get("startedAt"))
+        pod = container.pod
+        seconds = snapshot.age(container.running.get("startedAt"))
         if seconds > _WAITING_SECONDS:
             is_overdue = seconds > _WORKING_SECONDS and not shows_progress(snapshot, container)
             is_stuck = is_overdue or network_failure(snapshot, pod)

@@ -50,7 +50,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _skipped_runs(snapshot: Snapshot, cron_job: JSONObject, event: JSONObject) -> Finding:
-    ref, evidence = ObjectRef.of(cron_job), (from_event(event),)
+    ref = ObjectRef.of(cron_job)
+    evidence = (from_event(event),)
     cause = f"the CronJob skips its runs: {shorten(event.get('message', ''))}"
     is_overlap = cron_job["spec"].get("concurrencyPolicy") == "Forbid" and event["reason"] in _SKIP_EVENTS
     if is_overlap and _keeps_pace(snapshot, cron_job):
@@ -62,7 +63,8 @@ def _skipped_runs(snapshot: Snapshot, cron_job: JSONObject, event: JSONObject) -
 
 def _keeps_pace(snapshot: Snapshot, cron_job: JSONObject) -> bool:
     """Whether the current run is not much older than completed ones got. Without any, it must be seen to work."""
-    jobs, succeeded = snapshot.owned_of_kind(cron_job, "Job"), status_of(cron_job).get("lastSuccessfulTime")
+    jobs = snapshot.owned_of_kind(cron_job, "Job")
+    succeeded = status_of(cron_job).get("lastSuccessfulTime")
     ages = [(snapshot.age_of(job), status_of(job)) for job in jobs]
     lasted = [age - snapshot.age(status["completionTime"]) for age, status in ages if status.get("completionTime")]
     current = [age for age, status in ages if status.get("active")] or ([snapshot.age(succeeded)] if succeeded else [])
@@ -73,7 +75,8 @@ def _keeps_pace(snapshot: Snapshot, cron_job: JSONObject) -> bool:
 
 
 def _failure(snapshot: Snapshot, job: JSONObject, failed: JSONObject) -> Finding:
-    ref, evidence = ObjectRef.of(job), (from_condition(job, failed),)
+    ref = ObjectRef.of(job)
+    evidence = (from_condition(job, failed),)
     if failed.get("reason") == "DeadlineExceeded":
         cause = f"the Job was stopped at its activeDeadlineSeconds of {job['spec'].get('activeDeadlineSeconds')}"
         step = "Find out whether the work hangs. If it only needs more time, raise the deadline."

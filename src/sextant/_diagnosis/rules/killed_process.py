@@ -10,7 +10,9 @@ from sextant._diagnosis.snapshot import Snapshot
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for kills in snapshot.oom_kills:
         pod = snapshot.find(kills.pod)
-        for container in containers(pod) if pod else ():
+        if not pod:
+            continue
+        for container in containers(pod):
             is_same_run = container.status.get("containerID", "").endswith(kills.container_id)
             if container.name != kills.container or not container.running or not is_same_run:
                 continue

@@ -25,14 +25,18 @@ _OF_A_SCRIPT = re.compile(
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for container in snapshot.derived(troubled_containers):
-        ended, tail = failed_exit(snapshot, container), log_of(snapshot, container)
+        ended = failed_exit(snapshot, container)
+        tail = log_of(snapshot, container)
         messages = [start_failure(snapshot, container), *(tail.lines[-10:] if tail and ended else ())]
         errors = list(filter(_OF_A_SCRIPT.search, messages))
-        for ref, key, path, text in mounted_keys(snapshot, container) if errors else ():
+        if not errors:
+            continue
+        for ref, key, path, text in mounted_keys(snapshot, container):
             named = [error for error in errors if path in error or f"/{path.rpartition('/')[2]}" in error]
             is_run = named or path in command_line(container) or any("\r" in error for error in errors)
             if is_run and (defect := script_defect(key, text)):
-                pod, error = ObjectRef.of(container.pod), (named or errors)[-1]
+                pod = ObjectRef.of(container.pod)
+                error = (named or errors)[-1]
                 quoted = [Evidence("status", error, pod)] if error == messages[0] else quote_log(tail, error)
                 yield Finding(
                     ref,

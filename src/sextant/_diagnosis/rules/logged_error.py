@@ -144,7 +144,8 @@ def route_finding(snapshot: Snapshot, log: ContainerLog, route: FailingRoute) ->
         step = _wrong_path_step(snapshot, log, route.path) or step
     replicas = compare(log.replicas, route)
     if replicas.differs:
-        cause, step = f"{cause} in one pod; its replicas answer differently", replicas.advice
+        cause = f"{cause} in one pod; its replicas answer differently"
+        step = replicas.advice
     elif replicas.advice:
         step = f"{replicas.advice}\nOtherwise: {step}"
     depends_on = _upstreams(snapshot, log) if route.status >= 500 else ()
@@ -158,14 +159,16 @@ def route_finding(snapshot: Snapshot, log: ContainerLog, route: FailingRoute) ->
         if OWN_RESOURCE.search(error.message):
             step = _own_resource_step(error, advice)
         elif not error.is_early or error.count >= REPETITIONS or error in _start_errors(log):
-            step = f"The logged error may be the reason. {advice}" + f"\nOtherwise: {step}" * (WHOLE_LOG not in step)
+            otherwise = "" if WHOLE_LOG in step else f"\nOtherwise: {step}"
+            step = f"The logged error may be the reason. {advice}{otherwise}"
     severity: Severity = "error" if route.status >= 500 else "warning"
     finding = pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=depends_on, severity=severity)
     return replace(finding, affected=log.pods, since=route.since)
 
 
 def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) -> Finding:
-    container, message = log.container, shorten(error.message, 300)
+    container = log.container
+    message = shorten(error.message, 300)
     route = next(iter(log.analysis.failing_routes), None) if error.verdict == "fails-requests" else None
     verb = "keeps logging" if snapshot.now - error.last <= _PAST_SECONDS else "has repeatedly logged"
     cause = f"{container.title} {verb} an error: {message}"
@@ -302,7 +305,8 @@ def _without_ended_calls(snapshot: Snapshot, log: ContainerLog) -> ContainerLog:
 
 def _without_hang_ups(snapshot: Snapshot, log: ContainerLog) -> ContainerLog:
     """Excuse the resets that a server reads if it calls nobody, so that only its clients can have sent them."""
-    errors, pod = log.analysis.errors, log.container.pod
+    errors = log.analysis.errors
+    pod = log.container.pod
     resets = [error for error in errors if error.verdict in ("repeated", "final") and is_hang_up(error.excerpt)]
     is_server = resets and (declared_ports(pod) or _fronts(snapshot, log))
     if not is_server or any(not call.is_probe for call in calls_of(snapshot, pod)):

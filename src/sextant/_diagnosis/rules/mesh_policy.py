@@ -30,10 +30,13 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             yield from _check_tls(snapshot, call, server, number)
             yield from _check_authorization(snapshot, call, server, number)
     for service in snapshot.all("Service"):
-        for server in backend_samples(snapshot, service)[:1] if ObjectRef.of(service) not in called else ():
+        if ObjectRef.of(service) in called:
+            continue
+        for server in backend_samples(snapshot, service)[:1]:
             allowing = _authorization(snapshot, server, "ALLOW")
             if allowing and not any(_spec(policy).get("rules") for policy in allowing):
-                ref, target = ObjectRef.of(allowing[0]), ObjectRef.of(service)
+                ref = ObjectRef.of(allowing[0])
+                target = ObjectRef.of(service)
                 cause = f"AuthorizationPolicy {ref.name} has no rules, so every request to {target} is denied"
                 yield Finding(ref, cause, "Add an ALLOW rule for its clients.", (), (target,), "warning")
 
@@ -74,7 +77,8 @@ def _check_tls(snapshot: Snapshot, call: Call, server: JSONObject, port: int) ->
         if setting.get("mode", "UNSET") != "UNSET":
             strict = ObjectRef.of(policy) if setting["mode"] == "STRICT" else None
             break
-    source, evidence = workload(snapshot, call.pod), (call.evidence, *network_failure(snapshot, call.pod))
+    source = workload(snapshot, call.pod)
+    evidence = (call.evidence, *network_failure(snapshot, call.pod))
     affected = (*call.affected, *filter(None, [call.service]))
     if not is_meshed(call.pod):
         if strict:
@@ -119,7 +123,8 @@ def _rule_matches(rule: JSONObject, known: dict[str, str], *, assume: bool) -> b
 
 def _check_authorization(snapshot: Snapshot, call: Call, server: JSONObject, port: int) -> Iterator[Finding]:
     """Report a certain denial, or a possible one if the client logs a 403."""
-    namespace, account = meta.namespace(call.pod), call.pod["spec"].get("serviceAccountName", "default")
+    namespace = meta.namespace(call.pod)
+    account = call.pod["spec"].get("serviceAccountName", "default")
     principal = f"cluster.local/ns/{namespace}/sa/{account}" if is_meshed(call.pod) else ""
     known = {"principals": principal, "namespaces": namespace if principal else "", "ports": str(port)}
     denial = logged(snapshot, call.pod, _DENIED)
@@ -133,7 +138,8 @@ def _check_authorization(snapshot: Snapshot, call: Call, server: JSONObject, por
     if not culprits and not any(matches(policy, assume=not denial) for policy in allowing):
         culprits = sorted(allowing, key=lambda policy: not _spec(policy).get("rules"))
     for policy in culprits[:1]:
-        ref, source = ObjectRef.of(policy), workload(snapshot, call.pod)
+        ref = ObjectRef.of(policy)
+        source = workload(snapshot, call.pod)
         rules = Evidence(
             "spec", shorten(f"its rules: {orjson.dumps(_spec(policy).get('rules') or []).decode()}", 400), ref
         )

@@ -44,10 +44,14 @@ def _check_reference(snapshot: Snapshot, pod: JSONObject, reference: Reference, 
 
     Trust the snapshot where it has the object, and otherwise what the kubelet or the scheduler has reported.
     """
-    target, key, owner = reference.target, reference.key, workload(snapshot, pod)
-    obj, title = snapshot.find(target), f"{target.kind} {target.name}"
+    target = reference.target
+    key = reference.key
+    owner = workload(snapshot, pod)
+    obj = snapshot.find(target)
+    title = f"{target.kind} {target.name}"
     usage = Evidence("spec", f"{owner} needs it for {reference.place}", owner)
-    affected, revision = (ObjectRef.of(pod),), revision_of(pod)
+    affected = (ObjectRef.of(pod),)
+    revision = revision_of(pod)
     is_reported = f'{target.kind.lower()} "{target.name}" not found' in messages
     if not obj and (is_reported or snapshot.has_read(target.kind, target.namespace)):
         cause = f"{title} does not exist in namespace {target.namespace}"

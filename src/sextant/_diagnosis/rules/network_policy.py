@@ -141,7 +141,8 @@ def admitting_peers(
 ) -> list[JSONObject]:
     """Return the peers by which policies allow a connection in a direction. An empty peer stands for anyone."""
     own, other = (client, server) if direction == "Egress" else (server, client)
-    policies, number = policies_of(snapshot, own, direction), target_port(server, port)
+    policies = policies_of(snapshot, own, direction)
+    number = target_port(server, port)
     if not policies or number is None or other["spec"].get("hostNetwork"):
         return [{}]
     found: list[JSONObject] = []
@@ -153,13 +154,15 @@ def admitting_peers(
 
 
 def check_connection(snapshot: Snapshot, call: Call, server: JSONObject, port: JSONObject) -> Finding | None:
-    number, client = target_port(server, port), call.pod
+    number = target_port(server, port)
+    client = call.pod
     found = []
     for direction, own, other in (("Egress", client, server), ("Ingress", server, client)):
         if admitting_peers(snapshot, client, server, port, direction):
             continue
         policies = policies_of(snapshot, own, direction)
-        ref, source = ObjectRef.of(policies[0]), workload(snapshot, client)
+        ref = ObjectRef.of(policies[0])
+        source = workload(snapshot, client)
         service = snapshot.find(call.service) if call.service and other is server else None
         labels = selector_of(service) if service else _lasting_labels(snapshot, other)
         peer = f"pods {label_text(labels)} of namespace {meta.namespace(other)}"
@@ -208,7 +211,8 @@ def _cluster_dns(snapshot: Snapshot) -> tuple[JSONObject | None, int]:
     """Return the DNS Service, and the port of its pods, which is the one that policies see."""
     for namespace, name, usual in _DNS_SERVICES:
         if service := snapshot.get("Service", namespace, name):
-            port, pods = service_port(service, 53), backend_samples(snapshot, service) or [{"spec": {}}]
+            port = service_port(service, 53)
+            pods = backend_samples(snapshot, service) or [{"spec": {}}]
             return service, (target_port(pods[0], port) if port else None) or usual
     is_openshift = any(kind.endswith(".openshift.io") for kind in snapshot.objects)
     return None, 5353 if is_openshift else 53
@@ -226,7 +230,9 @@ def _check_egress(snapshot: Snapshot, call: Call) -> Iterator[Finding]:
     policies = policies_of(snapshot, call.pod, "Egress")
     if not policies:
         return
-    ref, rules, source = ObjectRef.of(policies[0]), rules_of(policies, "Egress"), workload(snapshot, call.pod)
+    ref = ObjectRef.of(policies[0])
+    rules = rules_of(policies, "Egress")
+    source = workload(snapshot, call.pod)
     dns, dns_port = snapshot.derived(_cluster_dns)
     dns_pod = {"spec": {"containers": [{"name": "dns", "ports": [{"name": "dns", "containerPort": dns_port}]}]}}
     failure = network_failure(snapshot, call.pod, call.host, LOOKUP_FAILURE)
@@ -282,7 +288,9 @@ def _check_isolation(snapshot: Snapshot, service: JSONObject) -> Iterator[Findin
         rules = [rule for rule in rules_of(policies, "Ingress") if any(opens(rule, server, *port) for port in ports)]
         peers = [peer for rule in rules for peer in rule.get("from") or [{"ipBlock": {}}]]
         if policies and ports and not any(_has_members(snapshot, peer, meta.namespace(server)) for peer in peers):
-            ref, target, numbers = ObjectRef.of(policies[0]), ObjectRef.of(service), listing(port for port, _ in ports)
+            ref = ObjectRef.of(policies[0])
+            target = ObjectRef.of(service)
+            numbers = listing(port for port, _ in ports)
             finding = Finding(
                 ref,
                 f"NetworkPolicy {ref.name} lets no existing pod connect to {target} on port {numbers}",

@@ -19,7 +19,8 @@ _PRESSURES = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailab
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     pods = group((pod["spec"].get("nodeName"), pod) for pod in snapshot.derived(current_pods))
     for node in snapshot.all("Node"):
-        ref, own = ObjectRef.of(node), pods.get(meta.name(node), [])
+        ref = ObjectRef.of(node)
+        own = pods.get(meta.name(node), [])
         if down := condition(node, "Ready", "False") or condition(node, "Ready", "Unknown"):
             cause = "the node has stopped reporting" if down["status"] == "Unknown" else "the node is not ready"
             step = "Check the machine, its kubelet and its network."
@@ -35,7 +36,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _coming_or_going(snapshot: Snapshot, node: JSONObject, down: JSONObject) -> Finding | None:
     """Return a note for an unready node that is being removed, or is new and has never been ready."""
-    age, deleted = snapshot.age_of(node), meta.deletion_timestamp(node)
+    age = snapshot.age_of(node)
+    deleted = meta.deletion_timestamp(node)
     was_ready = age - snapshot.age(down.get("lastTransitionTime")) > _REGISTRATION_SECONDS
     if deleted and snapshot.age(deleted) < _LEAVING_SECONDS:
         cause = "the node is not ready: it is being removed"

@@ -20,14 +20,14 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         limit = container.limit("memory")
         cause = f"{container.title} ran out of memory (OOMKilled)"
         if limit:
-            cause, step = f"{cause} at its limit of {limit}", "Raise resources.limits.memory, or make it use less."
+            cause = f"{cause} at its limit of {limit}"
+            step = "Raise resources.limits.memory, or make it use less."
             if reason := _oversized_heap(snapshot, container, limit):
-                cause, step = (
-                    f"{cause}, probably because {reason}",
-                    "Keep the heap well below the limit, or raise the limit.",
-                )
+                cause = f"{cause}, probably because {reason}"
+                step = "Keep the heap well below the limit, or raise the limit."
         else:
-            cause, step = f"{cause}: it has no limit, so the node or pod was full", "Request the memory that it needs."
+            cause = f"{cause}: it has no limit, so the node or pod was full"
+            step = "Request the memory that it needs."
         status = f"OOMKilled, restarts: {container.status.get('restartCount', 0)}"
         evidence = [Evidence("status", status, ObjectRef.of(container.pod), container.name)]
         evidence += [*(Evidence("spec", hint) for hint in _hints(container)), *quote_log(log_of(snapshot, container))]

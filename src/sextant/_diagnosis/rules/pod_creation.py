@@ -47,7 +47,8 @@ def _refusals(snapshot: Snapshot) -> Iterator[tuple[ObjectRef, ObjectRef, str]]:
 
 def _refusal(snapshot: Snapshot, controller: JSONObject) -> str:
     """Return the last refusal, if the controller still lacks pods and has created none since."""
-    spec, status = controller["spec"], status_of(controller)
+    spec = controller["spec"]
+    status = status_of(controller)
     if controller["kind"] in ("ReplicaSet", "ReplicationController"):
         failure = condition(controller, "ReplicaFailure", "True") or {}
         return str(failure.get("message", "")) if status.get("replicas", 0) < spec.get("replicas", 1) else ""

@@ -19,10 +19,12 @@ _REMEDIES = (
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for pod in snapshot.derived(troubled_pods):
-        reason, message = status_of(pod).get("reason"), status_of(pod).get("message", "")
+        reason = status_of(pod).get("reason")
+        message = status_of(pod).get("message", "")
         if phase(pod) != "Failed" or reason in (None, "", "Terminated", "Shutdown", "NodeShutdown"):
             continue
-        ref, report = ObjectRef.of(pod), f"{reason}: {message}"
+        ref = ObjectRef.of(pod)
+        report = f"{reason}: {message}"
         verb = {"Evicted": "evicted", "DeadlineExceeded": "stopped"}.get(reason, f"rejected by its node ({reason})")
         step = next(remedy for pattern, remedy in _REMEDIES if re.search(pattern, report))
         cause = f"its pod was {verb}: {shorten(message.split('. ')[0])}"

@@ -72,7 +72,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     samples = {ObjectRef.of(pod): pods[0] for pods in snapshot.derived(replica_groups) for pod in pods}
 
     for container in (found for found in snapshot.derived(troubled_containers) if not found.is_init):
-        sample, app = samples[ObjectRef.of(container.pod)], snapshot.derived(owners).get(ObjectRef.of(container.pod))
+        sample = samples[ObjectRef.of(container.pod)]
+        app = snapshot.derived(owners).get(ObjectRef.of(container.pod))
         if app and (app.sockets or "tcpSocket" not in container.probe("readiness")):
             continue  # its user has written no probe, but a healthcheck or a port
         if kind := killing_probe(snapshot, container):
@@ -141,7 +142,8 @@ def _misconfiguration(
     snapshot: Snapshot, container: Container, sample: JSONObject, probe: JSONObject, message: str
 ) -> tuple[str, str] | None:
     """Return the cause and the next step if the probe cannot succeed however long one waits."""
-    action, pod = probe_action(probe), ObjectRef.of(sample)
+    action = probe_action(probe)
+    pod = ObjectRef.of(sample)
     number = port_number(container.pod, action["port"]) if action else None
     declared = [port["containerPort"] for port in declared_ports(container.pod)]
     if action and number is None:
@@ -172,8 +174,10 @@ def _misconfiguration(
 
 
 def _finding(snapshot: Snapshot, container: Container, sample: JSONObject, kind: str, effect: str) -> Finding:
-    probe, event = container.probe(kind), _failure(snapshot, container, kind)
-    message, action = event.get("message", ""), probe_action(probe)
+    probe = container.probe(kind)
+    event = _failure(snapshot, container, kind)
+    message = event.get("message", "")
+    action = probe_action(probe)
     command = shorten(" ".join((probe.get("exec") or {}).get("command") or ()), 80)
     target = f"port {action['port']}{action.get('path', '')}" if action else f"the command {command}"
     depends_on: tuple[ObjectRef, ...] = () if action else (ObjectRef.of(container.pod),)
@@ -185,7 +189,8 @@ def _finding(snapshot: Snapshot, container: Container, sample: JSONObject, kind:
         detail, step = _refusal(snapshot, container, sample, kind, target)
         is_refused = True
     else:
-        detail, step = _symptom(snapshot, container, kind, target, message), f"{WHOLE_LOG} {container.logs_command}"
+        detail = _symptom(snapshot, container, kind, target, message)
+        step = f"{WHOLE_LOG} {container.logs_command}"
         has_answered = bool(_STATUS.search(message)) and not _TIMEOUT.search(message)
     if not wrong:
         is_own_fault = is_refused and not network_failure(snapshot, sample)
@@ -233,7 +238,8 @@ def _refusal(snapshot: Snapshot, container: Container, sample: JSONObject, kind:
     """Tell a wrong port, a loopback address and a slow start apart, as far as the pod's sockets or log do."""
     probe = container.spec[f"{kind}Probe"]
     budget = probe.get("initialDelaySeconds", 0) + probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
-    number, known = port_number(container.pod, probe_action(probe)["port"]), listeners(snapshot, sample)
+    number = port_number(container.pod, probe_action(probe)["port"])
+    known = listeners(snapshot, sample)
     siblings = (one for one in containers(container.pod) if one.name != container.name)
     taken = [port for one in siblings for port in one.ports]
     taken += container.ports if number in container.ports else []  # they have other purposes, such as metrics

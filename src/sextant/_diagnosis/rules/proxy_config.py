@@ -21,7 +21,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         # Envoy rejects a resource as a whole, so all filters that patch it are marked. The newest is the likeliest.
         refused = sorted(_refused_filters(snapshot, pod), key=lambda patch: meta.creation_timestamp(patch) or "")
         if refused:
-            ref, others = ObjectRef.of(refused[-1]), listing(map(meta.name, refused[:-1]))
+            ref = ObjectRef.of(refused[-1])
+            others = listing(map(meta.name, refused[:-1]))
             cause = f"Envoy rejects what EnvoyFilter {ref.name} configures, so new pods do not become ready"
             step = f"Correct or delete it: {kubectl('edit', ref)}"
             status = from_condition(refused[-1], condition(refused[-1], "Programmed", "False") or {})

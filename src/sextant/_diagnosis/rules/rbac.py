@@ -122,7 +122,8 @@ def _hints(snapshot: Snapshot, account: ObjectRef, request: _Request) -> Iterato
     """Describe the bindings that were probably meant to allow the request."""
     own = own_bindings(snapshot, account)
     for binding in own:
-        ref, role = ObjectRef.of(binding), role_of(binding)
+        ref = ObjectRef.of(binding)
+        role = role_of(binding)
         if snapshot.lacks(role.kind, role.namespace, role.name):
             yield f"{ref} refers to {role}, which does not exist"
         elif _grants(snapshot, binding, request):

@@ -22,7 +22,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             continue
         for claim in (*service_claims(service), *_published_claims(service, events)):
             if latest := _standing_refusal(events, claim):
-                cause, step = f"the node does not publish its {claim}", "Do as the event says."
+                cause = f"the node does not publish its {claim}"
+                step = "Do as the event says."
                 yield Finding(ObjectRef.of(service), cause, step, (from_event(latest),), severity="info")
 
 
@@ -39,8 +40,9 @@ def _published_claims(service: JSONObject, events: Sequence[JSONObject]) -> Iter
     """Yield the Service's claims to the published addresses that its events name."""
     addresses = {match[1] for event in events if (match := _PUBLISHED.match(event.get("message", "")))}
     with contextlib.suppress(ValueError):  # nothing is claimed with a malformed annotation
-        for address in sorted(addresses) if service["spec"].get("type") == "LoadBalancer" else ():
-            yield from published_claims(service, address)
+        if service["spec"].get("type") == "LoadBalancer":
+            for address in sorted(addresses):
+                yield from published_claims(service, address)
 
 
 def _is_about(event: JSONObject, claim: Claim) -> bool:

@@ -12,7 +12,9 @@ from sextant.foundation.jsonio import JSONObject
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for route in snapshot.derived(routes):
-        owner, target, service = ObjectRef.of(route.owner), route.service, snapshot.find(route.service)
+        owner = ObjectRef.of(route.owner)
+        target = route.service
+        service = snapshot.find(route.service)
         rule = Evidence("spec", f"it sends {route} there", owner)
         if snapshot.lacks("Service", target.namespace, target.name):
             cause = f"its backend Service {target.name} does not exist in namespace {target.namespace}"
@@ -40,7 +42,8 @@ def _subsets(snapshot: Snapshot) -> dict[ObjectRef | None, list[tuple[JSONObject
 
 
 def _check_subset(snapshot: Snapshot, route: Route, service: JSONObject) -> Iterator[Finding]:
-    subsets, pods = snapshot.derived(_subsets).get(route.service, []), backends(snapshot, service)
+    subsets = snapshot.derived(_subsets).get(route.service, [])
+    pods = backends(snapshot, service)
     owner = ObjectRef.of(route.owner)
     for rule, subset in subsets:
         if subset.get("name") == route.subset:

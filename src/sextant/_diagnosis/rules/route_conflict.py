@@ -20,7 +20,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     for rivals in claims.values():
         first, *others = sorted(rivals, key=lambda route: meta.creation_timestamp(route.owner) or "")
         for route in (other for other in others if other.service != first.service and other.owner is not first.owner):
-            ref, older = ObjectRef.of(route.owner), ObjectRef.of(first.owner)
+            ref = ObjectRef.of(route.owner)
+            older = ObjectRef.of(first.owner)
             yield Finding(
                 ref,
                 f"it claims {route}, as the older {older} in namespace {older.namespace} does; only one is served",

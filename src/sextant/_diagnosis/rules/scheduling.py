@@ -52,7 +52,8 @@ _DEVICE_REASONS = (
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     explained: dict[tuple[ObjectRef, str], tuple[str, str]] = {}
     for pod in filter(is_live, snapshot.derived(troubled_pods)):
-        spec, age = pod["spec"], snapshot.age_of(pod)
+        spec = pod["spec"]
+        age = snapshot.age_of(pod)
         refusal = condition(pod, "PodScheduled", "False")
         if age < _GRACE_SECONDS or is_engine_pod(pod):
             continue
@@ -76,7 +77,8 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             if key not in explained:
                 explained[key] = _explain(snapshot, pod, message)
             cause, step = explained[key]
-            evidence, blockers = [from_condition(pod, refusal)], _blockers(snapshot, pod, message)
+            evidence = [from_condition(pod, refusal)]
+            blockers = _blockers(snapshot, pod, message)
             finding = pod_finding(snapshot, pod, f"cannot be scheduled: {cause}", step, evidence, depends_on=blockers)
             yield _with_provisioner(snapshot, pod, finding.coded(Code.UNSCHEDULABLE))
         elif age > _SCHEDULER_SECONDS:
@@ -170,19 +172,19 @@ def _explain(snapshot: Snapshot, pod: JSONObject, message: str) -> tuple[str, st
 
 
 def _shortage(snapshot: Snapshot, pod: JSONObject, scarce: list[str]) -> tuple[str, str]:
-    requests, parts = pod_resources(pod["spec"], "requests"), []
+    requests = pod_resources(pod["spec"], "requests")
+    parts = []
     for resource in dict.fromkeys(scarce):
         amounts = [(status_of(node).get("allocatable") or {}).get(resource, "0") for node in snapshot.all("Node")]
-        largest, request = max(map(Quantity.parse, amounts), default=None), requests.get(resource)
+        largest = max(map(Quantity.parse, amounts), default=None)
+        request = requests.get(resource)
         if largest is None or request is None or request <= largest:
             supply = "no node has that much left"
         else:
             supply = f"the largest node has {largest}" if largest else "no node offers it"
         parts.append(f"insufficient {resource}: it requests {request}, and {supply}")
-    cause, step = (
-        "; ".join(parts),
-        "Lower the request (a limit alone is also the request), free capacity, or add a node.",
-    )
+    cause = "; ".join(parts)
+    step = "Lower the request (a limit alone is also the request), free capacity, or add a node."
     if old := _predecessor_in_the_way(snapshot, pod, scarce):
         cause += f"; its own old pod {meta.name(old)} holds as much, and the rollout waits for the new one first"
         step = f"Let the old pod go first, with maxSurge: 0 or the Recreate strategy.\nOtherwise: {step}"
@@ -191,13 +193,15 @@ def _shortage(snapshot: Snapshot, pod: JSONObject, scarce: list[str]) -> tuple[s
 
 def _predecessor_in_the_way(snapshot: Snapshot, pod: JSONObject, scarce: list[str]) -> JSONObject | None:
     """Return a ready pod of the Deployment's earlier revision whose end would make room for ``pod``."""
-    owner, needed = workload(snapshot, pod), pod_resources(pod["spec"], "requests")
-    for other in snapshot.in_namespace("Pod", owner.namespace) if owner.kind == "Deployment" else ():
-        is_other_revision = workload(snapshot, other) == owner and snapshot.owners(other) != snapshot.owners(pod)
-        if is_other_revision and is_ready(other) and is_live(other):
-            held = pod_resources(other["spec"], "requests")
-            if all(name in held and name in needed and held[name] >= needed[name] for name in scarce):
-                return other
+    owner = workload(snapshot, pod)
+    needed = pod_resources(pod["spec"], "requests")
+    if owner.kind == "Deployment":
+        for other in snapshot.in_namespace("Pod", owner.namespace):
+            is_other_revision = workload(snapshot, other) == owner and snapshot.owners(other) != snapshot.owners(pod)
+            if is_other_revision and is_ready(other) and is_live(other):
+                held = pod_resources(other["spec"], "requests")
+                if all(name in held and name in needed and held[name] >= needed[name] for name in scarce):
+                    return other
     return None
 
 

@@ -49,12 +49,14 @@ class _Fault(NamedTuple):
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for service in written_services(snapshot):
-        pods, ref = backend_samples(snapshot, service), ObjectRef.of(service)
+        pods = backend_samples(snapshot, service)
+        ref = ObjectRef.of(service)
         selector = label_text(selector_of(service))
         for port in service["spec"].get("ports") or ():
             faults = [(pod, fault) for pod in pods if (fault := _fault(snapshot, service, port, pod))]
             for pod, (cause, step, code) in faults:
-                owner, evidence = workload(snapshot, pod), _evidence(snapshot, pod, port)
+                owner = workload(snapshot, pod)
+                evidence = _evidence(snapshot, pod, port)
                 if len(faults) == len(pods) and (meant := _overlooked_namesake(snapshot, service, port)):
                     copied = f"its selector {selector} matches the pods of {owner}, not of {meant}"
                     yield Finding(ref, copied, f"Correct the selector: {kubectl('edit', ref)}", evidence, (meant,))
@@ -108,7 +110,8 @@ def _is_spare(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JS
 
     A Service's first port counts as used, unless it is merely published, by ``sextant dev`` or for a debugger.
     """
-    ref, ports = ObjectRef.of(service), service["spec"]["ports"]
+    ref = ObjectRef.of(service)
+    ports = service["spec"]["ports"]
     if _has_failing_client(snapshot, service, port):
         return False
     is_proxy = service in snapshot.derived(ingress_controllers)
@@ -138,7 +141,8 @@ def _is_missed(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: J
 
 def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> _Fault | None:
     """Return what is wrong with a port. A connection attempt overrules the declared ports, which are optional."""
-    number, protocol = target_port(pod, port), port.get("protocol", "TCP")
+    number = target_port(pod, port)
+    protocol = port.get("protocol", "TCP")
     edit = kubectl("edit", ObjectRef.of(service))
     if number is None:
         return _Fault(
@@ -146,7 +150,8 @@ def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONO
             f"Use the port's name or number: {edit}",
             Code.WRONG_TARGET_PORT,
         )
-    state, probed = snapshot.ports.get((ObjectRef.of(pod), number)), _probed_ports(pod)
+    state = snapshot.ports.get((ObjectRef.of(pod), number))
+    probed = _probed_ports(pod)
     if not is_ready(pod) or is_headless(service) or (state == "open" and protocol == "TCP"):
         return None
     if _is_spare(snapshot, service, port, pod):
@@ -203,7 +208,8 @@ def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expecte
 
 
 def _evidence(snapshot: Snapshot, pod: JSONObject, port: JSONObject) -> tuple[Evidence, ...]:
-    ref, number = ObjectRef.of(pod), target_port(pod, port)
+    ref = ObjectRef.of(pod)
+    number = target_port(pod, port)
     ports = [f"{found['containerPort']} {found.get('name', '')}".strip() for found in declared_ports(pod)]
     evidence = [Evidence("spec", f"the container ports of {workload(snapshot, pod)}: {listing(ports)}", ref)]
     if number and snapshot.ports.get((ref, number)):

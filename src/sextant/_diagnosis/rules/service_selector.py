@@ -109,7 +109,8 @@ def _hidden_component(service: JSONObject) -> Finding | None:
 
 def _deleted(snapshot: Snapshot, service: JSONObject) -> Finding | None:
     """Report the deletion of a workload that has the Service's name, or a value of its selector as its name."""
-    ref, kinds = ObjectRef.of(service), ("Deployment", "StatefulSet", "DaemonSet")
+    ref = ObjectRef.of(service)
+    kinds = ("Deployment", "StatefulSet", "DaemonSet")
     for gone in deletions(snapshot, ref.namespace, *kinds):
         is_replaced = any(snapshot.get(kind, ref.namespace, gone.name) for kind in kinds)
         if gone.name in (ref.name, *selector_of(service).values()) and not is_replaced:
@@ -128,7 +129,8 @@ def _by_namespace(snapshot: Snapshot) -> dict[str, list[JSONObject]]:
 
 def _likeness(service: JSONObject, obj: JSONObject) -> int:
     """Score how likely it is that the Service was meant for this workload."""
-    labels, score = template_labels(obj), 0
+    labels = template_labels(obj)
+    score = 0
     for key, value in selector_of(service).items():
         score += (
             3 if labels.get(key) == value else 2 * (value in labels.values() or bool(closest(value, labels.values())))
@@ -138,7 +140,8 @@ def _likeness(service: JSONObject, obj: JSONObject) -> int:
 
 
 def _mismatch(snapshot: Snapshot, service: JSONObject) -> Finding:
-    ref, selector = ObjectRef.of(service), label_text(selector_of(service))
+    ref = ObjectRef.of(service)
+    selector = label_text(selector_of(service))
     cause = f"the Service has no endpoints: its selector {selector} matches no pod"
     clients = {one for one in snapshot.derived(_callers).get(ref, ()) if not ref.name.startswith(one.name)}
     local = [obj for obj in snapshot.derived(_by_namespace).get(ref.namespace, []) if ObjectRef.of(obj) not in clients]

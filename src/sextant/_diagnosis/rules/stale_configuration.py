@@ -42,8 +42,11 @@ def outdated(snapshot: Snapshot) -> list[Finding]:
 def _edits(snapshot: Snapshot) -> list[tuple[Finding, bool]]:
     edits = []
     for container, pods in snapshot.derived(sample_containers):
-        started, fixed = container.running.get("startedAt"), list(_read_at_start(container))
-        for ref in dict.fromkeys((*_mounted(snapshot, container), *fixed)) if started else ():
+        started = container.running.get("startedAt")
+        fixed = list(_read_at_start(container))
+        if not started:
+            continue
+        for ref in dict.fromkeys((*_mounted(snapshot, container), *fixed)):
             keys = {used.key for used in references(container.pod) if used.target == ref}
             since = snapshot.now - snapshot.age(started)
             if _last_edit(snapshot, ref) > str(started) and not leaves_alone(snapshot, ref, keys, since):
@@ -53,8 +56,10 @@ def _edits(snapshot: Snapshot) -> list[tuple[Finding, bool]]:
 
 
 def _finding(snapshot: Snapshot, container: Container, ref: ObjectRef, *, is_certain: bool) -> Finding:
-    pod, edited = container.pod, _last_edit(snapshot, ref)
-    owner, symptoms = workload(snapshot, pod), _refusals_since(snapshot, container, edited)
+    pod = container.pod
+    edited = _last_edit(snapshot, ref)
+    owner = workload(snapshot, pod)
+    symptoms = _refusals_since(snapshot, container, edited)
     can_restart = owner.kind in ("Deployment", "StatefulSet", "DaemonSet")
     step = kubectl("rollout restart", owner) if can_restart else "recreate the pod."
     cause = f"{ref.kind} {ref.name} was edited, but {container.title} of {owner} "

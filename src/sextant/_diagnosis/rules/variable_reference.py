@@ -28,7 +28,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _unexpanded(snapshot: Snapshot, container: Container) -> Iterator[Finding]:
     """Report a forward reference always, and others if an error quotes them: applications expand some themselves."""
-    variables, pod, tail = container.spec.get("env") or [], container.pod, log_of(snapshot, container)
+    variables = container.spec.get("env") or []
+    pod = container.pod
+    tail = log_of(snapshot, container)
     names = [variable["name"] for variable in variables]
     texts = [(f"variable {variable['name']}", variable.get("value") or "") for variable in variables]
     if not re.search(r"sh -\w*c ", command := command_line(container)):
@@ -39,13 +41,16 @@ def _unexpanded(snapshot: Snapshot, container: Container) -> Iterator[Finding]:
             errors = [line for line in (tail.lines if tail else ()) if match[0] in line and is_error(line)]
             is_forward = match[1] in names[index + 1 :] and name not in names[:index]
             if is_forward and (errors or not container.spec.get("envFrom")):
-                reason, step = f"{name} is defined after it", f"Move {name} up in env."
+                reason = f"{name} is defined after it"
+                step = f"Move {name} up in env."
             elif not errors:
                 continue
             elif match[1]:
-                reason, step = f"no variable {name} is defined before it", f"Define {name} in env, or correct the name."
+                reason = f"no variable {name} is defined before it"
+                step = f"Define {name} in env, or correct the name."
             else:
-                reason, step = "there is no shell, and Kubernetes expands only $(NAME)", f"Write $({name})."
+                reason = "there is no shell, and Kubernetes expands only $(NAME)"
+                step = f"Write $({name})."
             evidence = quote_log(tail, errors[-1]) if errors else network_failure(snapshot, pod)
             cause = f"{match[0]} is not expanded in {place} of {container.title}: {reason}"
             is_failing = evidence or not is_ready(pod)

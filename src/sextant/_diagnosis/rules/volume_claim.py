@@ -19,16 +19,15 @@ _SELECTED_NODE = "volume.kubernetes.io/selected-node"
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     users = group((used.target, pod) for pod in snapshot.derived(troubled_pods) for used in references(pod))
     for claim in snapshot.all("PersistentVolumeClaim"):
-        ref, state = ObjectRef.of(claim), status_of(claim).get("phase", "Pending")
+        ref = ObjectRef.of(claim)
+        state = status_of(claim).get("phase", "Pending")
         pods = users.get(ref, [])
         if state == "Bound" or meta.deletion_timestamp(claim):
             continue
         evidence = [from_event(event) for event in snapshot.events(claim)[-1:]]
         if state == "Lost":
-            cause, step = (
-                f"its volume {claim['spec'].get('volumeName')} is gone",
-                "Restore the volume, or recreate the claim.",
-            )
+            cause = f"its volume {claim['spec'].get('volumeName')} is gone"
+            step = "Restore the volume, or recreate the claim."
         else:
             cause, step = _why_pending(snapshot, claim, pods, evidence)
         if cause:
@@ -91,7 +90,8 @@ def _candidates(snapshot: Snapshot, claim: JSONObject) -> list[JSONObject]:
     """Return the volumes that the claim's author may have meant."""
     if name := claim["spec"].get("volumeName"):
         return list(filter(None, [snapshot.get("PersistentVolume", "", name)]))
-    index, wanted = snapshot.derived(_by_class), storage_class_of(claim)
+    index = snapshot.derived(_by_class)
+    wanted = storage_class_of(claim)
     return (index.get(wanted) or ([] if wanted else index.get("*", [])))[:20]
 
 
@@ -104,7 +104,8 @@ def _mismatch(volume: JSONObject, claim: JSONObject) -> str:
     for field, default in (("storageClassName", ""), ("volumeMode", "Filesystem")):
         if (has := offered.get(field) or default) != (needs := wanted.get(field) or default):
             return f'has the {field} "{has}", the claim "{needs}"'
-    size, request = offered["capacity"]["storage"], wanted["resources"]["requests"]["storage"]
+    size = offered["capacity"]["storage"]
+    request = wanted["resources"]["requests"]["storage"]
     if Quantity.parse(size) < Quantity.parse(request):
         return f"has a capacity of {size}, and the claim requests {request}"
     if modes := set(wanted.get("accessModes") or ()) - set(offered.get("accessModes") or ()):

@@ -55,7 +55,8 @@ def _line(same: list[Record], weight: Weight, remark: str = "") -> UnusualLine:
 def _failures(kinds: dict[str, list[Record]], analysis: LogAnalysis, new: Collection[str]) -> Iterator[UnusualLine]:
     judged = {error.fingerprint: error for error in analysis.errors}
     for key, same in kinds.items():
-        first, error = same[0], judged.get(key)
+        first = same[0]
+        error = judged.get(key)
         if not first.is_failure:
             continue
         was_in_good_run = bool(new) and all(record.excerpt[0][:1000] not in new for record in same)
@@ -69,7 +70,9 @@ def _lasting_warning(
     records: Sequence[Record], kinds: dict[str, list[Record]], analysis: LogAnalysis
 ) -> Iterator[UnusualLine]:
     """Yield the warning or the wait that a program repeats up to its last lines, if its log shows no work at all."""
-    for same in () if analysis.successes else kinds.values():
+    if analysis.successes:
+        return
+    for same in kinds.values():
         is_lasting = len(same) >= REPETITIONS and same[-1].time - same[0].time > _START_SECONDS
         if is_lasting and _is_complaint(same[0]) and same[-1] in records[-2:] and not excuse(same[0]):
             yield _line(same, Weight.ODD, KEEPS_WARNING)

@@ -67,7 +67,8 @@ def _by_workload(snapshot: Snapshot) -> dict[ObjectRef, list[App]]:
 
 def _servers(snapshot: Snapshot, clients: list[Life]) -> list[Life]:
     """Return one pod of each workload that the clients call, however indirectly, the nearest first."""
-    queue, seen = list(clients), {life.app.ref for life in clients}
+    queue = list(clients)
+    seen = {life.app.ref for life in clients}
     for life in queue:
         for service in filter(None, map(snapshot.find, called_services(snapshot, life.pod))):
             pods = backends(snapshot, service)[:1]

@@ -68,7 +68,8 @@ class Life:
 
     def _events(self) -> Iterator[Fact]:
         """Yield the warnings of the pod, its claims and its node that it has not got past, and a probe's kills."""
-        snapshot, pod = self.snapshot, self.pod
+        snapshot = self.snapshot
+        pod = self.pod
         runs = ((one.running or one.last_exit).get("startedAt") for one in containers(pod))
         started = max(map(snapshot.time_of, filter(None, runs)), default=0)
         is_well = is_ready(pod) and not any(failed_exit(snapshot, one) for one in containers(pod))
@@ -141,7 +142,8 @@ class Life:
     def _failed_requests(self, tail: LogTail) -> Iterator[Fact]:
         if not tail.analysis:
             return
-        failing, refused = tail.analysis.failing_routes[:2], tail.analysis.refused_routes[-2:]
+        failing = tail.analysis.failing_routes[:2]
+        refused = tail.analysis.refused_routes[-2:]
         for route in (*failing, *refused):
             is_odd = route.is_total or route.status == CLIENT_GAVE_UP
             weight = Weight.FAULT if route in failing else Weight.ODD if is_odd else Weight.HINT
@@ -186,8 +188,10 @@ def is_warning(event: JSONObject) -> bool:
 
 
 def event_fact(snapshot: Snapshot, event: JSONObject, weight: Weight) -> Fact:
-    ref, message = ObjectRef.named_by(event["involvedObject"]), shorten(event.get("message", ""), _MAX_TEXT)
+    ref = ObjectRef.named_by(event["involvedObject"])
+    message = shorten(event.get("message", ""), _MAX_TEXT)
     first = event.get("firstTimestamp") or event.get("eventTime") or last_seen(event)
     count = (event.get("series") or event).get("count") or 1
-    text = f"{ref}: {event.get('reason', '')}{f' ({times(count)})' * (count > 1)}: {message}"
+    repeats = f" ({times(count)})" if count > 1 else ""
+    text = f"{ref}: {event.get('reason', '')}{repeats}: {message}"
     return Fact(snapshot.time_of(first) + _END_OF_SECOND, "event", text, ref, "", weight, message[:100])

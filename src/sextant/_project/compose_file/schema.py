@@ -35,7 +35,7 @@ _NAME = r"[a-zA-Z0-9._-]+"
 
 
 class _Command(Variable):
-    """A command. Null stands for the image's own, and an empty list for none."""
+    """The shape of a ``command`` or an ``entrypoint``. Null stands for the image's own, and an empty list for none."""
 
     def expand(self, value: Any, at: Location) -> Any:
         if not isinstance(value, str):
@@ -47,7 +47,7 @@ class _Command(Variable):
 
 
 class _Logging(Record):
-    """A logging configuration. The options of one driver do not carry over to another."""
+    """The shape of a service's ``logging``. The options of one driver do not carry over to another."""
 
     def merge(self, base: Any, override: Any, at: Location) -> Any:
         drivers = {config["driver"] for config in (base, override) if config and "driver" in config}
@@ -55,7 +55,10 @@ class _Logging(Record):
 
 
 class _AddressPools(ListOf):
-    """A network's address pools. A later file's list replaces the earlier, but inherits for the same subnet."""
+    """The shape of a network's address pools.
+
+    A later file's list replaces the earlier, but inherits for the same subnet.
+    """
 
     def merge(self, base: Any, override: Any, at: Location) -> Any:
         earlier = {pool.get("subnet"): pool for pool in base or () if pool}

@@ -1,4 +1,6 @@
-"""What a Compose file demands is given, or nothing starts. Only a hint may be left out, with a warning.
+"""Refuses to start a project whose Compose file demands something that cannot be given.
+
+Only a hint may be left out, with a warning.
 
 A key is a demand unless its row in ``compose_file.schema`` calls it a hint, or its value asks for what holds anyway.
 """

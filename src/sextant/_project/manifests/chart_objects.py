@@ -10,7 +10,10 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass(frozen=True, slots=True)
 class ChartManifest(Manifest):
-    """``again`` is the object in a second rendering of the same files, so it differs only in what is random."""
+    """An object of a rendered chart.
+
+    ``again`` is the object in a second rendering of the same files, so it differs only in what is random.
+    """
 
     again: JSONObject
 

@@ -43,7 +43,7 @@ class Trust:
 
 
 class Approver:
-    """Decides on the objects of the project in the folder ``project``.
+    """Gets the user's approval for the objects of the project in the folder ``project``.
 
     A yes holds for one folder, one ``destination`` and one content of an object. It is kept in the ``data_directory``,
     unless that is None or lies in the project, which could then bring its own.

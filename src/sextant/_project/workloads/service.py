@@ -39,7 +39,9 @@ _OMISSIONS = {
 
 @dataclass(slots=True)
 class Service:
-    """One service. ``key`` is its name in the file, and ``name`` that of its objects.
+    """A Compose service while it is translated into a workload.
+
+    ``key`` is its name in the file, and ``name`` that of its objects.
 
     ``unread`` begins as a copy of its entry in the file, of which ``model`` is the translation. ``source`` names the
     build whose image it runs, if any. ``awaited`` has the conditions under which other services depend on it.

@@ -64,7 +64,9 @@ class ImageDependentSettings:
 
 @dataclass(slots=True)
 class Translation:
-    """What a Compose project amounts to. ``env_files`` are all the files that it depends on.
+    """The Kubernetes objects and the builds that a Compose project amounts to.
+
+    ``env_files`` are all the files that it depends on.
 
     ``deferred`` has an entry for each workload, by its name.
     """

@@ -58,7 +58,10 @@ class Selected:
 
 
 class ReferenceFinder:
-    """Reads one object. ``kinds`` are those of its own API group, by their names in lower case."""
+    """Finds the references in one custom resource.
+
+    ``kinds`` are those of its own API group, by their names in lower case.
+    """
 
     def __init__(self, obj: JSONObject, schema: JSONObject, kinds: Mapping[str, str]) -> None:
         self._namespace = meta.namespace(obj)
@@ -98,7 +101,8 @@ class ReferenceFinder:
             return
         kind, api_group = self._kind_of(stem)
         if isinstance(given := value.get("kind") or child(schema, "kind").get("default"), str):
-            kind, api_group = given, _group_of(value)
+            kind = given
+            api_group = _group_of(value)
         port = value.get("port") if kind == "Service" else None
         has_shape = "kind" not in value and _REFERENCE_FIELDS.issuperset(value)
         if name and (kind or is_ref):

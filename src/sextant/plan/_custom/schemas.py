@@ -33,10 +33,11 @@ def defined_schema(definitions: Iterable[JSONObject], api_version: str, kind: st
     for definition in definitions:
         match definition:
             case {"spec": {"group": group, "names": {"kind": defined}, "versions": list(versions)}}:
-                for one in versions if (group, defined) == (api_group, kind) else ():
-                    match one:
-                        case {"name": name, "schema": {"openAPIV3Schema": dict(schema)}} if name == version:
-                            return schema
+                if (group, defined) == (api_group, kind):
+                    for one in versions:
+                        match one:
+                            case {"name": name, "schema": {"openAPIV3Schema": dict(schema)}} if name == version:
+                                return schema
     return None
 
 

@@ -85,7 +85,8 @@ def _slip(openapi: JSONObject, path: str) -> str:
     outer: JSONObject = {}
     schema = openapi
     for key in parents:
-        outer, schema = schema, _element(child(schema, key))
+        outer = schema
+        schema = _element(child(schema, key))
     siblings = schema.get("properties") or {}
     spellings = {key.lower(): key for key in siblings}
     if similar := get_close_matches(name.lower(), spellings, n=1, cutoff=0.85):

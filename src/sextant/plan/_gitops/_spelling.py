@@ -31,8 +31,9 @@ def require_exact_case(base: Path, name: str) -> None:
 @lru_cache(maxsize=256)
 def _entries(folder: Path, _modified: int) -> dict[str, list[str]]:
     entries: dict[str, list[str]] = {}
-    for path in folder.iterdir() if folder.is_dir() else ():
-        entries.setdefault(path.name.casefold(), []).append(path.name)
+    if folder.is_dir():
+        for path in folder.iterdir():
+            entries.setdefault(path.name.casefold(), []).append(path.name)
     return entries
 
 

@@ -66,7 +66,9 @@ def empty_cluster(revision: str, kubernetes_version: str) -> Snapshot:
 
 
 class BaseCluster:
-    """Builds the snapshot. ``not_checked`` names what had to be assumed or left out for it.
+    """Builds the snapshot of a cluster that runs the base commit.
+
+    ``not_checked`` names what had to be assumed or left out for it.
 
     Unless it ``is_whole``, it has only what the commit can affect. ``tree`` has the base commit's files.
     """
@@ -149,7 +151,8 @@ class BaseCluster:
 
         It is a gap if the commit edits, newly uses or may break it, or if it is a rule.
         """
-        ref, edits = refusal.object, self._impact.edits
+        ref = refusal.object
+        edits = self._impact.edits
         is_near = any(edit.ref.namespace == ref.namespace or not ref.namespace for edit in edits)
         is_used = any(outside.needs_more(ref, edit.old, edit.new) for edit in edits if edit.new)
         is_rule = is_near and applies_to_others(ref)

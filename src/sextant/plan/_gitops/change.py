@@ -55,7 +55,7 @@ _OWN_FINALIZER = re.compile(r'metadata\.finalizers: "[\w.-]+\.(argoproj|fluxcd)\
 
 @dataclass(frozen=True, slots=True)
 class GitOpsOptions:
-    """The flags. ``mirrors`` maps the URLs of sources to folders or other URLs."""
+    """The flags of ``plan --gitops``. ``mirrors`` maps the URLs of sources to folders or other URLs."""
 
     folder: Path
     base: str = ""

@@ -44,11 +44,17 @@ class Declaration(NamedTuple):
 
 
 class Convergence:
-    """Create it before the commit is applied, since it watches the copy from then on."""
+    """Reconciles the owners again until the copy is stable, and reports those that fight over an object.
+
+    Create it before the commit is applied, since it watches the copy from then on.
+    """
 
     def __init__(self, writer: Writer, pruner: Pruner, applied: Applied, head: Commit, base: Commit) -> None:
-        self._writer, self._pruner, self._applied = writer, pruner, applied
-        self._head, self._base = head, base
+        self._writer = writer
+        self._pruner = pruner
+        self._applied = applied
+        self._head = head
+        self._base = base
         self._declared: dict[ObjectRef, list[Declaration]] = {}
         self._declared_before: dict[ObjectRef, list[Declaration]] = {}
         self._original: dict[ObjectRef, JSONObject] = {}
@@ -108,13 +114,15 @@ class Convergence:
 
     def _take_disturbed(self) -> list[ObjectRef]:
         """Return the declared objects that were deleted, or last edited by something other than an owner."""
-        edited, self._edited = self._edited, {}
+        edited = self._edited
+        self._edited = {}
         by_others = {ref for ref, obj in edited.items() if meta.resource_version(obj) not in self._writer.versions}
         return [ref for ref in edited if ref in self._declared and (ref in self._deleted or ref in by_others)]
 
     def _has_changed_among_owners(self, ref: ObjectRef) -> bool:
         """Whether an object has or had several owners, and the commit changes what one of them declares."""
-        before, after = self._declared_before.get(ref, []), self._declared[ref]
+        before = self._declared_before.get(ref, [])
+        after = self._declared[ref]
         if len(before) < 2 and len(after) < 2:
             return False
         if not self._base:
@@ -145,7 +153,8 @@ class Convergence:
 
     async def _needs_repair(self, ref: ObjectRef, declaration: Declaration) -> bool:
         outcome, step, obj = declaration
-        policy, live = outcome.policy, self._writer.stored(ref)
+        policy = outcome.policy
+        live = self._writer.stored(ref)
         if policy.is_suspended or policy.ignores(obj) or not self._exists(outcome.ref):
             return False
         if live is None:

@@ -13,7 +13,10 @@ from sextant.plan._tools import UnavailableError
 
 
 class Definitions:
-    """Reads the files only when a schema is asked for. One that cannot be read, such as a template, has none."""
+    """Finds a kind's schema among the CustomResourceDefinitions of a checkout.
+
+    Reads the files only when a schema is asked for. One that cannot be read, such as a template, has none.
+    """
 
     def __init__(self, tree: Path) -> None:
         self._tree = tree

@@ -50,7 +50,8 @@ def needs_other_room(old: JSONObject, new: JSONObject) -> bool:
     """Whether a workload's new pods may not fit where its old ones run."""
     if _count(new) > _count(old) or _constraints(new) != _constraints(old) or not _keeps_nodes(old, new):
         return True
-    before, after = _requests(old), _requests(new)
+    before = _requests(old)
+    after = _requests(new)
     return any(key not in before or amount > before[key] for key, amount in after.items())
 
 

@@ -54,7 +54,8 @@ class FetchError(UnavailableError):
 
     def __init__(self, url: str, reason: str, status: int) -> None:
         super().__init__(f"cannot fetch {location(url)}: {reason}; name a copy with --source")
-        self.reason, self.status = reason, status
+        self.reason = reason
+        self.status = status
 
 
 @dataclass(frozen=True, slots=True)

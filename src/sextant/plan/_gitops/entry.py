@@ -26,7 +26,10 @@ _ARGO_NAMESPACE = "argocd"
 
 
 class EntryFolder:
-    """Reads the folder as Flux would. An owner in the cluster that has this path is followed too."""
+    """The folder at which a walk starts, read as Flux would read it.
+
+    An owner in the cluster that has this path is followed too.
+    """
 
     group_kind = ("", "Folder")
 
@@ -125,7 +128,9 @@ class EntryFolder:
         left = kinds.by_ref(entry.rendered.objects, self._namespace)
         for owner, outcome in commit.items():
             objects = [*outcome.rendered.objects, *(one.obj for one in outcome.rendered.withheld)]
-            for ref in kinds.by_ref(objects, outcome.policy.namespace) if outcome is not entry else ():
+            if outcome is entry:
+                continue
+            for ref in kinds.by_ref(objects, outcome.policy.namespace):
                 if left.pop(ref, None) and ref in commit and ref != owner:
                     commit[ref].parent = owner
         told = {note.message for outcome in commit.values() if outcome is not entry for note in outcome.rendered.notes}

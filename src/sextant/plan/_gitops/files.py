@@ -108,7 +108,8 @@ def walk(tree: Path, folder: Path, *, follow_links: bool = False) -> list[Path]:
     if not inside(tree, tree, shown(tree, folder)).is_dir():
         raise RenderError(f"{shown(tree, folder)}: no such folder")
     allowance = Allowance(shown(tree, folder))
-    found, pending = [], [folder]
+    found = []
+    pending = [folder]
     while pending:
         for path in pending.pop().iterdir():
             allowance.take(0)

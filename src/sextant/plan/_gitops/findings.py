@@ -44,8 +44,11 @@ def names(refs: list[ObjectRef]) -> str:
 
 class _Comparison:
     def __init__(self, applied: Applied, head: Commit, base: Commit, writer: Writer, impact: Impact) -> None:
-        self._applied, self._writer, self._impact = applied, writer, impact
-        self._head, self._base = head, base
+        self._applied = applied
+        self._writer = writer
+        self._impact = impact
+        self._head = head
+        self._base = base
         self._has_cluster = not writer.is_of_commit
         """False if no cluster was read, so that the copy has only what the base commit renders."""
         self._knows_all_objects = self._has_cluster and not unrendered_changes(head, base)
@@ -200,7 +203,8 @@ class _Comparison:
         """Add one gap for the parts that may use an object which the commit edits, and return those parts."""
         withheld = [one.obj for outcome in self._head.values() for one in outcome.rendered.withheld]
         used_by_withheld = self._edits_named_by(str(withheld)) if withheld else []
-        edited, affected = set(used_by_withheld), []
+        edited = set(used_by_withheld)
+        affected = []
         for ref in parts:
             used = self._edits_used_by(self._head[ref]) if ref in self._head else []
             edited.update(used)

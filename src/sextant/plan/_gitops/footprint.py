@@ -228,7 +228,9 @@ def _start(owner: JSONObject, inputs: list[JSONObject], *, reads_commit: bool) -
 def _ways_out(name: str, text: _Text) -> Iterator[str]:
     """Yield the paths with ``..`` in a file. Outside a kustomization, mere dots are prose or a shell's ``cd ..``."""
     folder, file = posixpath.split(name)
-    for word in text.words if not file.endswith(".md") else ():
+    if file.endswith(".md"):
+        return
+    for word in text.words:
         if ".." in word.split("/") and (file in FILE_NAMES or word.strip("./")):
             yield posixpath.join(folder, word.lstrip("/"))  # a chart's dependency is file://../common
 

@@ -212,7 +212,8 @@ def _batches(blobs: Sequence[_Blob]) -> Iterator[list[_Blob]]:
     for blob in blobs:
         if batch and size + blob.size > _BATCH_BYTES:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(blob)
         size += blob.size
     yield batch

@@ -41,7 +41,8 @@ def declarations(name: str, data: bytes) -> Declarations:
         documents = [(text, value) for text, value, _ in files.split_documents(data, name) if value is not None]
     except RenderError, UnavailableError:
         return Declarations([], data)
-    owners, rest = [], []
+    owners = []
+    rest = []
     for text, value in documents:
         if not isinstance(value, dict) or "{{" in "".join(_PATH.findall(text)):
             rest.append(text.encode())

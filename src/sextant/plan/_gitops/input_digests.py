@@ -23,7 +23,8 @@ class InputDigests:
     """Digests of what each owner is rendered from, in the base commit and the head commit together."""
 
     def __init__(self, head: Commit, base: Commit, base_root: Path | None, impact: Impact) -> None:
-        self._head, self._base = head, base
+        self._head = head
+        self._base = base
         self._base_root = base_root
         self._kinds = impact.kinds
 

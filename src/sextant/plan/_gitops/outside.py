@@ -60,7 +60,8 @@ def needs(objects: Iterable[JSONObject]) -> dict[ObjectRef, set[str]]:
 
 def needs_more(ref: ObjectRef, old: JSONObject | None, new: JSONObject) -> bool:
     """Whether an object begins to refer to ``ref``, or to another of its keys or ports."""
-    before, after = needs([old] if old else []), needs([new])
+    before = needs([old] if old else [])
+    after = needs([new])
     return ref in after and not (ref in before and after[ref] <= before[ref])
 
 

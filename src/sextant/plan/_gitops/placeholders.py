@@ -19,7 +19,8 @@ from sextant.plan.report import Unchecked
 
 
 def judge(applied: Applied, head: Commit, base: Commit, impact: Impact, refused_in_base: Sequence[Refusal]) -> None:
-    before, after = _guessed(base, impact), _guessed(head, impact)
+    before = _guessed(base, impact)
+    after = _guessed(head, impact)
     if not after:
         return
     has_new_uses = False

@@ -44,7 +44,8 @@ class Pruner:
 
         So can those that the ``former`` policy has left behind.
         """
-        rendered, policy = outcome.rendered, outcome.policy
+        rendered = outcome.rendered
+        policy = outcome.policy
         objects = [*(obj for step in rendered.steps for obj in step.objects), *(one.obj for one in rendered.withheld)]
         kept = self._writer.kinds.by_ref(objects, policy.namespace)
         own = self._marked[outcome.ref.kind, policy.mark]

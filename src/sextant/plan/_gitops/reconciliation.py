@@ -217,7 +217,8 @@ class Reconciliation:
         return any(map(self._has_new_inputs, unrendered))
 
     def _report(self, outcome: Outcome) -> None:
-        ref, applied = outcome.ref, self._applied
+        ref = outcome.ref
+        applied = self._applied
         if runner := self._attempts.get(ref):
             applied.not_checked += runner.not_checked
             applied.refusals += runner.deadlocks

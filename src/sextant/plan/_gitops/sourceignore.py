@@ -59,7 +59,8 @@ def _matches(pattern: str, parts: Sequence[str]) -> bool:
     if not pattern or pattern.startswith("#"):
         return False
     if pattern.endswith("/"):
-        pattern, parts = pattern[:-1], parts[:-1]
+        pattern = pattern[:-1]
+        parts = parts[:-1]
     if "/" not in pattern:
         return any(fnmatchcase(part, pattern) for part in parts)
     reached = {0}

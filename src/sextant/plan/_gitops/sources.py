@@ -21,7 +21,10 @@ def same_url(first: str, second: str) -> bool:
 
 
 class Sources:
-    """Fetches into the folder ``work``. See ``Downloads`` for ``mirrors`` and ``offline``."""
+    """Fetches the repositories, charts and artifacts that a commit names into the folder ``work``.
+
+    See ``Downloads`` for ``mirrors`` and ``offline``.
+    """
 
     def __init__(self, work: Path, mirrors: Mapping[str, str | Path], *, offline: bool = False) -> None:
         self.tools = Tools(work)

@@ -114,7 +114,10 @@ class _Copy:
 
 
 class Staging:
-    """Stages one build. ``names`` is filled with the original name of each copy, for error messages."""
+    """Copies the inputs of one kustomize build into a folder of their own.
+
+    ``names`` is filled with the original name of each copy, for error messages.
+    """
 
     def __init__(
         self,
@@ -259,7 +262,8 @@ class Staging:
             raise RenderError(f"{files.shown(copy.tree, copy.folder)} has no kustomization.yaml")
         kustomization: JSONObject = {}
         if file:
-            data, name = files.read(copy.tree, file), files.shown(copy.tree, file)
+            data = files.read(copy.tree, file)
+            name = files.shown(copy.tree, file)
             kustomization = files.mapping(data, name)
             copy.repeats += _repeats(data, name)
         _respell(kustomization, _FIELDS)

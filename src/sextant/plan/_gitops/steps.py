@@ -24,7 +24,10 @@ _IS_FINISHED = {("batch", "Job"): jobs.is_finished, ("", "Pod"): pods.is_finishe
 
 
 class StepRunner:
-    """One attempt at a unit. An object that equals its ``earlier`` form, that of the base commit, is not sent."""
+    """Applies the steps of one unit to the copy, in one attempt.
+
+    An object that equals its ``earlier`` form, that of the base commit, is not sent.
+    """
 
     def __init__(self, writer: Writer, policy: Policy, earlier: Mapping[ObjectRef, JSONObject]) -> None:
         self.refusals: list[Refusal] = []

@@ -1,4 +1,4 @@
-"""Holds that no changed file passes unseen: it is rendered, or no part can read it, or it is named in a gap.
+"""Reports the changed files that were not rendered, although some part may read them.
 
 That no part reads a file is known only if all parts are located, which means that their paths lead to the checkout's
 own folders. A source may be made from this repository without saying so: an artifact of one folder, a mirror, a fork.
@@ -60,12 +60,13 @@ async def unlocated_parts(
             cause = str(outcome.error or "it was rendered from another source")
             gaps.append(UnknownDeployment.of(outcome.ref, reason(suspects, cause), digest_of(suspects)))
             named.update(suspects)
-    for url, tree in sorted(sources.trees, key=lambda source: source[0]) if changed else ():
-        folders = ("",) if repository.has_url(url) else tuple(_originals(tree, names) if tree else ())
-        if suspects := [name for name in changed if name.startswith(folders) and name not in named]:
-            cause = f"{location(url)} is a copy of this repository's files from another commit"
-            what = "what a copy of the repository deploys"
-            gaps.append(Unchecked(what, reason(suspects, cause), None, digest_of(suspects)))
+    if changed:
+        for url, tree in sorted(sources.trees, key=lambda source: source[0]):
+            folders = ("",) if repository.has_url(url) else tuple(_originals(tree, names) if tree else ())
+            if suspects := [name for name in changed if name.startswith(folders) and name not in named]:
+                cause = f"{location(url)} is a copy of this repository's files from another commit"
+                what = "what a copy of the repository deploys"
+                gaps.append(Unchecked(what, reason(suspects, cause), None, digest_of(suspects)))
     return gaps
 
 

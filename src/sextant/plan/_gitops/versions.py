@@ -13,7 +13,10 @@ _MAX_LENGTH = 256
 
 @dataclass(frozen=True, slots=True)
 class _Version:
-    """``given`` holds the numbers up to the first that is left out or is a wildcard."""
+    """A semantic version, which may be partial.
+
+    ``given`` holds the numbers up to the first that is left out or is a wildcard.
+    """
 
     given: tuple[int, ...]
     prerelease: str

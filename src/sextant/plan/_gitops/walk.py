@@ -79,7 +79,9 @@ Commit = dict[ObjectRef, Outcome]
 
 
 class Walker:
-    """What the walks of one plan share. ``cluster`` has no objects if the base commit stands for it.
+    """Walks the commits of one plan, and holds what those walks share.
+
+    ``cluster`` has no objects if the base commit stands for it.
 
     A commit can put what it reads into the report or a URL. Of the cluster's ConfigMaps it gets only the ``shared``
     ones, each given as NAMESPACE/NAME, and of its Secrets none.
@@ -305,7 +307,8 @@ class _Walk:
 
     def _worth_retrying(self) -> list[Outcome]:
         """Return the failed owners for which there are new APIs, which a chart may insist on."""
-        failed, self._kinds_at_failure = self._kinds_at_failure, {}
+        failed = self._kinds_at_failure
+        self._kinds_at_failure = {}
         return [self.outcomes[ref] for ref, count in failed.items() if count < len(self.kinds)]
 
 

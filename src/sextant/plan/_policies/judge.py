@@ -44,7 +44,8 @@ class Judge:
 
     def __init__(self, inventory: Inventory) -> None:
         self._programs = kyverno_cli, gator = KyvernoCli(), Gator()
-        kyverno, gatekeeper = Installation(inventory), Gatekeeper(inventory, gator)
+        kyverno = Installation(inventory)
+        gatekeeper = Gatekeeper(inventory, gator)
         self.rules = [*cluster_policies.rules(kyverno, kyverno_cli), *validating_policies.rules(kyverno)]
         self.rules += gatekeeper.rules()
         self._mutators = [*mutators(kyverno), *gatekeeper.mutators()]

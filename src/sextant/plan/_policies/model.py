@@ -13,7 +13,9 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.model import Snapshot
 
-CREATE, UPDATE, DELETE = "CREATE", "UPDATE", "DELETE"
+CREATE = "CREATE"
+UPDATE = "UPDATE"
+DELETE = "DELETE"
 
 
 class UndecidedError(SextantError):

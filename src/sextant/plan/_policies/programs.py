@@ -22,7 +22,10 @@ class PendingError(UndecidedError):
 
 
 class Program(ABC, Generic[Question]):
-    """Collects questions, so that few runs answer them all. A rule asks once before ``run``, and again after it."""
+    """A policy engine's program. It collects questions, so that few runs answer them all.
+
+    A rule asks once before ``run``, and again after it.
+    """
 
     name: str
 
@@ -41,7 +44,8 @@ class Program(ABC, Generic[Question]):
         return answer
 
     async def run(self) -> None:
-        questions, self._pending = list(self._pending), {}
+        questions = list(self._pending)
+        self._pending = {}
         if not questions:
             return
         try:

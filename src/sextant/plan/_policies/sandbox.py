@@ -21,8 +21,10 @@ if sys.platform == "linux":
 
 _SYSTEM_FILES = ("/dev/null", "/dev/urandom", "/etc/ld.so.cache")
 _LIBRARY = re.compile(r"^\t(?:\S+ => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
-_ELF64_LITTLE_ENDIAN, _PT_INTERP = b"\x7fELF\x02\x01", 3
-_ELF_HEADER, _PROGRAM_HEADER = struct.Struct("<6s26xQ16xH"), struct.Struct("<I4xQ16xQ16x")
+_ELF64_LITTLE_ENDIAN = b"\x7fELF\x02\x01"
+_PT_INTERP = 3
+_ELF_HEADER = struct.Struct("<6s26xQ16xH")
+_PROGRAM_HEADER = struct.Struct("<I4xQ16xQ16x")
 
 
 async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -> Outcome:

@@ -19,7 +19,8 @@ from sextant.plan.report import Entry
 def review(front: HelmFront, chart: Chart, storage: ResourceType, *, reuses_values: bool) -> Iterator[Entry]:
     """Compare the release records, in which helm has merged the values of all flags."""
     *deployed, new = (release_in(record, storage.kind) for record in front.records[-2:])
-    old, values = deployed[0] if deployed else {}, new.get("config") or {}
+    old = deployed[0] if deployed else {}
+    values = new.get("config") or {}
     if reuses_values and (recorded := recorded_chart(new)):
         yield from ignored_defaults(front.release, chart, recorded.defaults, values)
     is_same = not recorded_chart(old) or (old["chart"], old.get("config") or {}) == (new["chart"], values)

@@ -26,7 +26,10 @@ _SHARED = ("global", "tags", "exports")
 
 @dataclass(frozen=True)
 class Chart:
-    """``texts`` are the templates, and the files that they may render. ``subcharts`` are those at hand, by name."""
+    """What a chart offers for reading values.
+
+    ``texts`` are the templates, and the files that they may render. ``subcharts`` are those at hand, by name.
+    """
 
     metadata: JSONObject
     defaults: JSONObject
@@ -91,7 +94,8 @@ def unread_values(
     """
     own = Reads()
     own.scan(str(values))  # a value may be a template that refers to another
-    dropped, unknown = [], []
+    dropped = []
+    unknown = []
     for path, value in _leaves(values):
         if path[0] in _SHARED or _is_read(own, path) or not (ignored := _ignored_part(new, old, path)):
             continue
@@ -164,7 +168,8 @@ def _ignored_part(chart: Chart, old: Chart | None, path: KeyPath) -> KeyPath:
 
 
 def _ignores(chart: Chart, old: Chart | None, path: KeyPath) -> bool:
-    reads, ancestors = chart.reads, lineage(path)[:-1]
+    reads = chart.reads
+    ancestors = lineage(path)[:-1]
     if path in reads.named or not reads.printed.isdisjoint(ancestors):
         return False
     if reads.passed.isdisjoint(ancestors):
@@ -215,7 +220,8 @@ def _at(values: object, path: KeyPath) -> object:
 
 
 def _unpacked(archive: bytes) -> dict[str, bytes]:
-    files, size = {}, 0
+    files = {}
+    size = 0
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         for member in tar:
             size += member.size + tarfile.BLOCKSIZE

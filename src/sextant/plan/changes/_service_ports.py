@@ -20,7 +20,8 @@ def unmerged_ports(front: Front, manifests: Iterable[JSONObject]) -> Iterator[En
         live = front.copy.cluster.mirror.get(SERVICES, ref.namespace, ref.name)
         if not live or ref not in front.named:  # a selector may have left it out
             continue
-        declared, actual = _ports(manifest), _ports(live)
+        declared = _ports(manifest)
+        actual = _ports(live)
         numbers = [number for number, _ in declared]
         shared = (key for key in declared if numbers.count(key[0]) > 1)
         if missed := [f"{key[0]}/{key[1]}" for key in shared if actual.get(key) != declared[key]]:

@@ -119,7 +119,9 @@ def _in_document(root: yaml.Node, ref: ObjectRef) -> Iterator[_Loss]:
             swallowed.append(first)
     for first in swallowed:
         yield _Loss(first, f"no --- separates it from {ref}: their document has `kind` twice", is_whole=True)
-    for path in _dropped_blocks(root, "", has_single_values=is_custom(ref.group)) if not swallowed else ():
+    if swallowed:
+        return
+    for path in _dropped_blocks(root, "", has_single_values=is_custom(ref.group)):
         yield _Loss(ref, f"its manifest has {path} twice, so what the first one holds is dropped")
 
 
@@ -134,8 +136,9 @@ def _dropped_blocks(node: yaml.Node, path: str, *, has_single_values: bool) -> I
 
     With ``has_single_values`` any other value counts, except in the metadata, where charts override labels on purpose.
     """
-    for index, item in enumerate(node.value) if isinstance(node, yaml.SequenceNode) else ():
-        yield from _dropped_blocks(item, f"{path}[{index}]", has_single_values=has_single_values)
+    if isinstance(node, yaml.SequenceNode):
+        for index, item in enumerate(node.value):
+            yield from _dropped_blocks(item, f"{path}[{index}]", has_single_values=has_single_values)
     for key, (*earlier, last) in _members(node).items():
         inner = f"{path}.{key}".removeprefix(".")
         is_exact = has_single_values and key != "metadata"

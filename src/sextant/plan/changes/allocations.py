@@ -1,4 +1,7 @@
-"""Cluster IPs and node ports. They are unique in the whole cluster, of which a copy may have only some namespaces."""
+"""The cluster IPs and node ports that Services have taken.
+
+They are unique in the whole cluster, of which a copy may have only some namespaces.
+"""
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status

@@ -1,4 +1,4 @@
-"""Discovery as the source would answer it, which decides a chart's capabilities and which kinds are known."""
+"""Answers discovery as the source would, which decides a chart's capabilities and which kinds are known."""
 
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.foundation.jsonio import JSONObject

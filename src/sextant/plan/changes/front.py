@@ -82,10 +82,12 @@ class WriteRequest:
 
 
 class Front:
-    """Serves one run of a program."""
+    """The loopback server for one run of kubectl or helm."""
 
     def __init__(self, copy: Rehearsal, source: RestClient | None, redactor: Redactor, namespace: str) -> None:
-        self.copy, self.source, self.redactor = copy, source, redactor
+        self.copy = copy
+        self.source = source
+        self.redactor = redactor
         self.namespace = namespace or copy.snapshot.default_namespace
         self.client = copy.cluster.client()
         self.refusals: dict[ObjectRef, Refusal] = {}
@@ -107,7 +109,8 @@ class Front:
     async def run(self, program: RefusedBy, arguments: Sequence[str], stdin: bytes = b"") -> programs.Exit:
         """Run a program against the copy, until it exits or ``abort`` is called."""
         pki = self.copy.cluster.pki
-        pair, user = pki.server(), pki.admin()
+        pair = pki.server()
+        user = pki.admin()
         listener = TCPListener("127.0.0.1", 0, ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file)))
         server = HttpServer(self._handle, [listener], Limits(drain_seconds=0.1), guard=None)
 
@@ -196,7 +199,8 @@ class Front:
             )
         if request.method == "GET":
             return await self.read(request, resource, info)
-        content, media_type = await request.body(MAX_BODY_BYTES), request.headers.get("content-type")
+        content = await request.body(MAX_BODY_BYTES)
+        media_type = request.headers.get("content-type")
         body = parse(content, JSON if content.startswith((b"{", b"[")) else media_type)[0] if content else {}
         name = info.name or meta.name(body) or meta.metadata(body).get("generateName", "")
         ref = ObjectRef(resource.kind, info.namespace if resource.namespaced else "", name, resource.group)
@@ -340,7 +344,9 @@ class Front:
         body = self.redactor.secret(write.body)
         if self.source is None:
             for field in ("data", "stringData"):
-                for key, value in body[field].items() if isinstance(body.get(field), dict) else ():
+                if not isinstance(body.get(field), dict):
+                    continue
+                for key, value in body[field].items():
                     is_valid = value and (field == "stringData" or _BASE64.fullmatch(str(value)))
                     if is_valid and (saved := old.get("data", {}).get(key)):
                         body[field][key] = saved if field == "data" else base64.b64decode(saved).decode()

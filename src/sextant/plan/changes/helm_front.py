@@ -108,7 +108,8 @@ class HelmFront(Front):
         return None
 
     async def write(self, write: WriteRequest) -> JSONObject:
-        ref, method = write.ref, write.request.method
+        ref = write.ref
+        method = write.request.method
         if self._is_record(ref):
             self.is_rendering = False
             return await self._check_record(write) if method == "POST" else dict(write.body)
@@ -148,7 +149,8 @@ class HelmFront(Front):
                 while (obstacle := await self._obstacle(resource, hook)) and is_moving:
                     is_moving = await self.copy.step()
                 if obstacle:
-                    ref, events = ObjectRef.of(hook), meta.annotations(hook)[_HOOK]
+                    ref = ObjectRef.of(hook)
+                    events = meta.annotations(hook)[_HOOK]
                     message = f"this {events} hook {obstacle}, so helm times out{self._failed_creation(hook)}"
                     self.refusals[ref] = Refusal(ref, "hook", message)
                     self._assumptions.get(_HOOKS, set()).discard(ref)

@@ -141,18 +141,19 @@ class Manifests:
     async def _delete_argo_hooks(self, front: Front) -> set[ObjectRef]:
         """Delete the Argo CD hooks that were refused as immutable, and return them."""
         deleted = set()
-        for hook in self._objects if front.refusals else ():
-            ref = ObjectRef(hook["kind"], str(meta.namespace(hook) or front.namespace), str(meta.name(hook)))
-            refusal = front.refusals.get(ref)
-            resource = _HOOK_RESOURCES.get(ref.kind)
-            if not resource or not refusal or refusal.by != "immutable field" or not is_created_anew(hook):
-                continue
-            live = await front.client.get(resource, ref.name, ref.namespace)
-            if HOOK in meta.annotations(hook) or "argocd-controller" in meta.field_managers(live):
-                await front.client.delete(resource, ref.name, ref.namespace, options=DeleteOptions("Background"))
-                await front.copy.settle()
-                front.assume(_ARGO_HOOKS, ref)
-                deleted.add(ref)
+        if front.refusals:
+            for hook in self._objects:
+                ref = ObjectRef(hook["kind"], str(meta.namespace(hook) or front.namespace), str(meta.name(hook)))
+                refusal = front.refusals.get(ref)
+                resource = _HOOK_RESOURCES.get(ref.kind)
+                if not resource or not refusal or refusal.by != "immutable field" or not is_created_anew(hook):
+                    continue
+                live = await front.client.get(resource, ref.name, ref.namespace)
+                if HOOK in meta.annotations(hook) or "argocd-controller" in meta.field_managers(live):
+                    await front.client.delete(resource, ref.name, ref.namespace, options=DeleteOptions("Background"))
+                    await front.copy.settle()
+                    front.assume(_ARGO_HOOKS, ref)
+                    deleted.add(ref)
         return deleted
 
 

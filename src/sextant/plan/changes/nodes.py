@@ -43,7 +43,8 @@ class Drain:
         return ()
 
     async def apply(self, copy: Rehearsal, _source: RestClient | None, _redactor: Redactor) -> Applied:
-        known, applied = _nodes(copy.snapshot), Applied(caveats=_caveats(copy.snapshot))
+        known = _nodes(copy.snapshot)
+        applied = Applied(caveats=_caveats(copy.snapshot))
         try:
             nodes = {name: whatif.find_node(known.get, name) for name in self.nodes}
         except whatif.WhatIfError as error:
@@ -129,7 +130,8 @@ async def _evict_all(copy: Rehearsal, node: str, pods: dict[str, JSONObject]) ->
 
     Evictions are retried for as long as anything happens in the copy. The caller keeps ``pods`` up to date.
     """
-    client, is_moving = copy.cluster.client(), True
+    client = copy.cluster.client()
+    is_moving = True
     while left := list(pods.values()):
         refs = [ObjectRef.of(pod) for pod in left if not meta.deletion_timestamp(pod)]
         refusals = [refusal_of(ref, error) for ref in refs if (error := await _evict(client, ref))]

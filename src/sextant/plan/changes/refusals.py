@@ -136,7 +136,8 @@ def _without_large_values(message: str) -> str:
         try:
             value, end = json.JSONDecoder().raw_decode(message, match.end())
         except ValueError, RecursionError:  # Go's own notation, which without_documents cuts out
-            value, end = "", match.end()
+            value = ""
+            end = match.end()
         text = message[match.end() : end]
         is_large = "\n" in value.strip() if isinstance(value, str) else len(text) > _LONGEST_LIST
         if is_large or _DOCUMENT.search(text):

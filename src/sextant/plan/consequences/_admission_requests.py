@@ -46,7 +46,9 @@ class Requests:
 
     def about(self, new: JSONObject | None, old: JSONObject | None, subject: ObjectRef) -> Request:
         obj = new or old or {}
-        api_group, kind, version = ObjectRef.of(obj).group, obj["kind"], obj["apiVersion"].rpartition("/")[2]
+        api_group = ObjectRef.of(obj).group
+        kind = obj["kind"]
+        version = obj["apiVersion"].rpartition("/")[2]
         served = self._served.get((api_group, kind)) or []
         plural = served[0].plural if served else self._plural_of_new_kind(api_group, kind)
         resource = ResourceType(api_group, version, plural, kind, namespaced=bool(meta.namespace(obj)))

@@ -116,7 +116,8 @@ def check(transition: Transition, report: Report) -> None:
 
 class _Follower:
     def __init__(self, transition: Transition, report: Report) -> None:
-        self._transition, self._report = transition, report
+        self._transition = transition
+        self._report = report
         self._failing = {entry.object for entry in report.problems}
         self._noted = {entry.object for entry in report.notes if entry.category in ("endpoints", "downtime")}
         self._producers = Producers(transition)
@@ -146,7 +147,8 @@ class _Follower:
         return ReferenceFinder(obj, self._transition.schema_of(obj) or {}, kinds)
 
     def _check_object(self, ref: ObjectRef, obj: JSONObject) -> None:
-        now, former = self._references(obj), self._references(self._former.get(ref) or obj | {"spec": None})
+        now = self._references(obj)
+        former = self._references(self._former.get(ref) or obj | {"spec": None})
         for named in dict.fromkeys(now.named):
             if not named.is_required or not (lack := self._lack_after(named)):
                 continue
@@ -154,7 +156,9 @@ class _Follower:
                 self._report_broken(ref, named, lack)
             elif named.is_firm and named not in former.named and ref not in self._transition.applied.followed:
                 self._report_dangling(ref, named, lack, former.named)
-        for selected in now.selected if ref not in self._noted else ():
+        if ref in self._noted:
+            return
+        for selected in now.selected:
             if not self._after.selects_any(selected, ref):
                 self._report_idle(ref, selected, former.selected)
 
@@ -244,7 +248,8 @@ class _Follower:
         """Yield the workloads and Ingresses that lose a Secret or key since its custom resource is edited."""
         written = self._transition.applied.written
         for old, _, obj in self._transition.written:
-            maker, had = ObjectRef.of(obj), made_secret(old) if old else None
+            maker = ObjectRef.of(obj)
+            had = made_secret(old) if old else None
             if not had or written[maker] != "changed" or had.ref in written:
                 continue
             has = self._after.made.get(had.ref)

@@ -36,7 +36,8 @@ async def check(transition: Transition, locations: SchemaLocations) -> None:
 
 def _unvalidated(transition: Transition) -> Iterator[tuple[tuple[str, str], Update]]:
     for update in transition.written:
-        obj, ref = update.latest, ObjectRef.of(update.latest)
+        obj = update.latest
+        ref = ObjectRef.of(update.latest)
         is_kept = update.new and transition.applied.written[ref] != "deleted"
         if (
             is_kept
@@ -48,7 +49,8 @@ def _unvalidated(transition: Transition) -> Iterator[tuple[tuple[str, str], Upda
 
 
 def _validate(transition: Transition, schema: FoundSchema, updates: list[Update]) -> None:
-    applied, sample = transition.applied, updates[0].latest
+    applied = transition.applied
+    sample = updates[0].latest
     copied = (obj for objects in transition.source.objects.values() for obj in objects)
     validator = Validator(schema.openapi, (obj for obj in copied if _is_alike(obj, sample)))
     for old, _, obj in updates:

@@ -20,7 +20,10 @@ _SUFFIX = "Selector"
 
 
 class _Selector(NamedTuple):
-    """Only ``matchLabels`` is evaluated: expressions could only exclude more."""
+    """A custom resource's selector of other custom resources.
+
+    Only ``matchLabels`` is evaluated: expressions could only exclude more.
+    """
 
     holder: ObjectRef
     field: str
@@ -56,7 +59,9 @@ def _selectors(transition: Transition) -> Iterator[_Selector]:
     kept = (obj for obj in copied if meta.uid(obj) not in transition.net)
     for obj in (*kept, *(new for _, new, _ in transition.written if new)):
         spec = obj.get("spec")
-        for field, value in spec.items() if isinstance(spec, dict) else ():
+        if not isinstance(spec, dict):
+            continue
+        for field, value in spec.items():
             if field.endswith(_SUFFIX) and field != _SUFFIX and isinstance(value, dict):
                 labels = value.get("matchLabels")
                 yield _Selector(ObjectRef.of(obj), field, labels if isinstance(labels, dict) else {})

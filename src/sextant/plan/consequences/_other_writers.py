@@ -24,7 +24,8 @@ def notes(transition: Transition) -> Iterator[Entry]:
 
 def _overwritten(old: JSONObject, new: JSONObject) -> Iterator[Entry]:
     """Yield what other field managers have set since the change's own manager last wrote, and lose now."""
-    had, has = _fields_by_manager(old), _fields_by_manager(new)
+    had = _fields_by_manager(old)
+    has = _fields_by_manager(new)
     times = _last_writes(old)
     writers = [manager for manager in had if has.get(manager, set()) - had[manager]]
     if not writers:

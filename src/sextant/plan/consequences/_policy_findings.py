@@ -22,14 +22,16 @@ from sextant.plan.report import Entry, Unchecked
 
 async def check(client: RestClient, transition: Transition) -> None:
     """Add the findings to ``transition.applied``. ``client`` is the copy's. The change's own policies count."""
-    source, applied = transition.source, transition.applied
+    source = transition.source
+    applied = transition.applied
     bindings = list(unreadable_parameters(source))
     changes_policies = any(ref.group.endswith(POLICY_ENGINE_DOMAINS) for ref in applied.written)
     has_engine = any(resource.group.endswith(POLICY_ENGINE_DOMAINS) for resource in [*source.served, *source.objects])
     if not transition.touched or not (bindings or changes_policies or has_engine):
         return
     inventory = Inventory(source, _written(transition))
-    judge, requests = Judge(inventory), Requests(transition)
+    judge = Judge(inventory)
+    requests = Requests(transition)
     applied.evaluated_webhooks |= judge.evaluated_webhooks
     if not judge.rules and not bindings:
         return

@@ -9,7 +9,8 @@ from sextant.plan.report import Entry, Report
 
 
 def check(transition: Transition, report: Report) -> None:
-    observed, after = transition.observations, transition.after
+    observed = transition.observations
+    after = transition.after
     for ref, count in observed.added_nodes.items():
         report.notes.append(Entry("scale", ref, f"adds {count} {'node' if count == 1 else 'nodes'} for pending pods"))
     report.notes += dict.fromkeys(Entry("pods", owner_of(after, pod), text) for pod, text in observed.notes)

@@ -134,7 +134,8 @@ def _salt(transition: Transition) -> bytes:
 
 def _lasting(write: Write, old: JSONObject | None, new: JSONObject | None, scrub: Callable[[str], str]) -> str:
     """Return a write as text, without what differs from run to run: allocated addresses, and the times of taints."""
-    ref, fields = write.object, list(write.fields)
+    ref = write.object
+    fields = list(write.fields)
     if new:
         fields += beyond_limits(write, old, new, scrub)
     fields = [field for field in fields if ref.kind != "Node" and not _ALLOCATED.search(field.path)]

@@ -28,7 +28,8 @@ def _overruled_autoscalers(transition: Transition) -> Iterator[Entry]:
         ref = ObjectRef.of(obj)
         if not old or not new or ref.kind not in REPLICATED_KINDS or ref in transition.applied.contested:
             continue
-        had, has = old["spec"].get("replicas", 1), new["spec"].get("replicas", 1)
+        had = old["spec"].get("replicas", 1)
+        has = new["spec"].get("replicas", 1)
         autoscaler = autoscalers.get(ref)
         if not autoscaler or not 0 < has < had:  # zero replicas turn an autoscaler off on purpose
             continue

@@ -52,7 +52,8 @@ def analyze(
 
     ``scrub`` masks the values of the cluster's Secrets. ``images`` are those that were looked up.
     """
-    source, applied = transition.source, transition.applied
+    source = transition.source
+    applied = transition.applied
     assumed = [*applied.caveats, *(text for text in caveats if not is_repetition(text, source))]
     assumed = [text for text in assumed if not is_settled(transition, text)]
     report = Report(

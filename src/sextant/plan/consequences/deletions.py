@@ -1,4 +1,7 @@
-"""Deleted objects. Claims, volumes and custom resources may stand for data, so their deletion is a problem."""
+"""Reports the objects that a change deletes, and the data that is lost with them.
+
+Claims, volumes and custom resources may stand for data, so their deletion is a problem.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -70,7 +73,8 @@ def _collected(transition: Transition) -> Iterator[Entry]:
     """Yield the objects that the change gives owners which do not exist, as an export from another cluster does."""
     kinds = {(one.api_version, one.kind): one for one in transition.source.served}
     for old, new, obj in transition.written:
-        ref, owners = ObjectRef.of(obj), meta.owner_references(obj)
+        ref = ObjectRef.of(obj)
+        owners = meta.owner_references(obj)
         is_gone = not new or meta.deletion_timestamp(new)
         has_new_owners = owners and owners != meta.owner_references(old or {"metadata": {}})
         if not is_gone or not has_new_owners or transition.applied.written[ref] == "deleted":
@@ -90,9 +94,11 @@ def goes_with_its_users(transition: Transition, ref: ObjectRef) -> bool:
     deleted = next((old for old, _, obj in transition.written if ObjectRef.of(obj) == ref), None)
     secret = made_secret(deleted) if deleted else None
     if secret and _has_all_users_of_secrets(transition.source, ref.namespace):
-        name, namespace = secret.ref.name, ref.namespace
+        name = secret.ref.name
+        namespace = ref.namespace
     elif ref.group in _TRAEFIK_GROUPS and ref.kind in _TRAEFIK_SETTINGS and _has_all_routes(transition.source):
-        name, namespace = ref.name, ""
+        name = ref.name
+        namespace = ""
     else:
         return False
     pattern = re.compile(rf"(?<![\w.-])({re.escape(ref.namespace)}-)?{re.escape(name)}(?![\w-])")

@@ -44,7 +44,9 @@ def _concerned(transition: Transition, *, is_everywhere: bool) -> Iterator[JSONO
     written = transition.applied.written
     rules = (ref for ref in written if ref.kind in {"Namespace", "LimitRange", "ResourceQuota"})
     namespaces = {ref.namespace or ref.name for ref in rules}
-    for kind in _CREATORS if written else ():
+    if not written:
+        return
+    for kind in _CREATORS:
         for workload in transition.after.all(kind):
             ref = ObjectRef.of(workload)
             starts_pods_later = ref in written and (
@@ -101,7 +103,8 @@ async def _dry_run(client: RestClient, workload: JSONObject) -> JSONObject:
 
 
 def _next_pod(workload: JSONObject) -> JSONObject:
-    name, template = meta.name(workload), template_of(workload)
+    name = meta.name(workload)
+    template = template_of(workload)
     api_version, kind = _CREATORS[workload["kind"]]
     owner = {"apiVersion": api_version, "kind": kind, "name": name, "uid": meta.uid(workload), "controller": True}
     volumes = {volume["name"]: volume for volume in template["spec"].get("volumes") or ()}

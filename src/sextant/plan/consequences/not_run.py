@@ -45,7 +45,8 @@ class Producers:
         self._by_word: dict[tuple[str, str], ObjectRef] = {}
         self._by_prefix: dict[tuple[str, str], ObjectRef] = {}
         for old, new, obj in transition.net.values():
-            ref, text = ObjectRef.of(obj), ""
+            ref = ObjectRef.of(obj)
+            text = ""
             if not old and (ref.kind, ref.group) == ("Job", "batch"):
                 spec = template_of(obj)["spec"]
                 if spec.get("serviceAccountName", "default") != "default":
@@ -76,9 +77,10 @@ class Producers:
         """Return a sentence about a Job or bare pod of the change that may create a new object, or ""."""
         transition = self._transition
         is_new = not transition.before.find(missing) and not transition.after.find(missing)
-        for ref, account in self._started if is_new and missing.kind in ("Secret", "ConfigMap") else ():
-            if rbac.may_create(self._rights, account, f"{missing.kind.lower()}s", missing.namespace):
-                return f"{ref} has the right to create it, but its containers were not run."
+        if is_new and missing.kind in ("Secret", "ConfigMap"):
+            for ref, account in self._started:
+                if rbac.may_create(self._rights, account, f"{missing.kind.lower()}s", missing.namespace):
+                    return f"{ref} has the right to create it, but its containers were not run."
         return ""
 
     @cached_property

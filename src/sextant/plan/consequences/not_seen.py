@@ -76,7 +76,8 @@ def _involved(transition: Transition) -> Iterator[tuple[str, str]]:
     yield from ((_CUSTOM if is_custom(ref.group) else ref.kind, ref.namespace) for ref in transition.touched)
     new_pods = (update for update in transition.net.values() if update.latest["kind"] == "Pod" and not update.old)
     for old, new, obj in (*transition.written, *new_pods):
-        ref, template = ObjectRef.of(obj), pod_template(new or {})
+        ref = ObjectRef.of(obj)
+        template = pod_template(new or {})
         if not template or template == pod_template(old or {}) or is_custom(ref.group):
             continue
         references = required_references({"metadata": obj["metadata"], "spec": template["spec"]})

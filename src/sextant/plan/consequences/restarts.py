@@ -32,7 +32,8 @@ def desired_pods(obj: JSONObject) -> int:
 
 def changed_fields(transition: Transition, ref: ObjectRef) -> tuple[str, ...]:
     """Describe how a workload's pod template has changed. Only images and resources are shown with their values."""
-    old, new = remaining(transition.before, ref), remaining(transition.after, ref)
+    old = remaining(transition.before, ref)
+    new = remaining(transition.after, ref)
     if not old or not new or ref.kind not in (*REPLICATED_KINDS, "Pod"):
         return ()
     return tuple(map(_describe, template_diff(template_of(old), template_of(new))))
@@ -79,7 +80,8 @@ def _restarts(transition: Transition) -> Iterator[Restart]:
 
 
 def _recreation(transition: Transition, ref: ObjectRef) -> Iterator[str]:
-    old, new = remaining(transition.before, ref), remaining(transition.after, ref)
+    old = remaining(transition.before, ref)
+    new = remaining(transition.after, ref)
     if old and new and ref.kind != "Pod" and meta.uid(old) != meta.uid(new):
         yield "it is deleted and created again" + (", since it is a hook" if is_hook(new) else "")
 
@@ -111,7 +113,8 @@ def _images(pods: list[JSONObject]) -> str:
 
 def _scaling(transition: Transition) -> Iterator[Entry]:
     for ref in transition.touched:
-        old, new = remaining(transition.before, ref), remaining(transition.after, ref)
+        old = remaining(transition.before, ref)
+        new = remaining(transition.after, ref)
         if (
             not old
             or not new
@@ -128,7 +131,8 @@ def _scaling(transition: Transition) -> Iterator[Entry]:
 
 def _holds(transition: Transition, obj: JSONObject) -> Iterator[str]:
     """Yield the reasons for which a workload would not replace its pods after a change of its template."""
-    ref, strategy = ObjectRef.of(obj), obj["spec"].get("updateStrategy") or {}
+    ref = ObjectRef.of(obj)
+    strategy = obj["spec"].get("updateStrategy") or {}
     pods = transition.after.derived(pods_by_owner).get(ref, ())
     created = transition.turnovers[ref].created if ref in transition.turnovers else set()
     former = [pod for pod in pods if is_live(pod) and meta.uid(pod) not in created]

@@ -34,7 +34,9 @@ def check(transition: Transition, report: Report, undecided: set[ObjectRef]) -> 
 
     ``undecided`` are the workloads whose pods may well run in the source cluster, although they do not here.
     """
-    before, after, producers = transition.before, transition.after, Producers(transition)
+    before = transition.before
+    after = transition.after
+    producers = Producers(transition)
     doubted: set[ObjectRef] = set()
     for service in after.all("Service"):
         ref = ObjectRef.of(service)
@@ -103,12 +105,14 @@ def _cause(state: State, service: JSONObject, port: JSONObject) -> str:
 
 def _doubt(transition: Transition, old: JSONObject | None, service: JSONObject, undecided: set[ObjectRef]) -> str:
     """Return why the Service may have endpoints in the source cluster after all, or ""."""
-    before, selector = transition.before, selector_of(service)
+    before = transition.before
+    selector = selector_of(service)
     former = {owner_of(before, pod) for pod in backends(before, old)} if old and selector_of(old) == selector else set()
     if undecided & {*former, *map(ObjectRef.of, selected_workloads(transition.after, service))}:
         return "Its pods depend on something that was not run."
     for ref in former:
-        obj, turnover = remaining(before, ref), transition.turnovers.get(ref)
+        obj = remaining(before, ref)
+        turnover = transition.turnovers.get(ref)
         is_running = obj and ref.kind in REPLICATED_KINDS and turnover and turnover.ready
         if obj and is_running and (added := selector.keys() - template_labels(obj).keys() - _ORDINAL_LABELS):
             return f"The label {listing(sorted(added))} is set on running pods, by a program that was not run."
@@ -123,10 +127,13 @@ def _undeclared(state: State, service: JSONObject) -> set[int]:
 
 
 def _port_notes(transition: Transition, old: JSONObject | None, service: JSONObject) -> Iterator[Entry]:
-    ref, undeclared = ObjectRef.of(service), _undeclared(transition.after, service)
+    ref = ObjectRef.of(service)
+    undeclared = _undeclared(transition.after, service)
     for target in undeclared - _undeclared(transition.before, old) if old and undeclared else undeclared:
         yield Entry("endpoints", ref, f"its pods do not declare the targetPort {target}; check that they listen on it")
-    for port in old["spec"].get("ports") or () if old else ():
+    if not old:
+        return
+    for port in old["spec"].get("ports") or ():
         if not service_port(service, port["port"]):
             yield Entry("endpoints", ref, f"no longer has port {port['port']}")
 

@@ -50,8 +50,11 @@ Causes = dict[ObjectRef, dict[str, Finding]]
 
 def check(transition: Transition, report: Report) -> set[ObjectRef]:
     """Add the failing workloads to the report. Return those whose fate depends on something that was not run."""
-    before, after = transition.before, transition.after
-    known, found, producers = _causes(before), _causes(after), Producers(transition)
+    before = transition.before
+    after = transition.after
+    known = _causes(before)
+    found = _causes(after)
+    producers = Producers(transition)
     undecided = set(_check_lost_pods(transition, report))
     reported = set()
     for ref, findings in found.items():
@@ -163,7 +166,8 @@ def _circumstances(transition: Transition, ref: ObjectRef) -> Iterator[str]:
     if ref.kind not in REPLICATED_KINDS or not (obj := transition.after.find(ref)):
         return
     ready = sum(map(is_serving, transition.after.derived(pods_by_owner).get(ref, ())))
-    fields, turnover = changed_fields(transition, ref), transition.turnovers.get(ref)
+    fields = changed_fields(transition, ref)
+    turnover = transition.turnovers.get(ref)
     if fields and 0 < desired_pods(obj) <= ready:
         yield "The rollout is stuck, and old pods keep serving."
     elif desired_pods(obj):
@@ -205,7 +209,8 @@ def _missing(state: State) -> Iterator[tuple[ObjectRef, ObjectRef, str]]:
         if is_over or obj["spec"].get("suspend") or is_idle:
             continue
         for reference in _requirements(obj):
-            target, found = reference.target, state.find(reference.target)
+            target = reference.target
+            found = state.find(reference.target)
             if not state.has_read(target.kind, target.namespace):
                 continue
             if not found or (target.kind == "PersistentVolumeClaim" and meta.deletion_timestamp(found)):

@@ -30,7 +30,8 @@ def allocation_gap(snapshot: Snapshot) -> str:
 
 def without_devices(profile: ProfileConfig) -> ProfileConfig:
     """Disable DynamicResources at every extension point, so that resource claims count as met."""
-    devices, plugins = NamedPlugin(PLUGIN_NAME), dict(profile.plugins)
+    devices = NamedPlugin(PLUGIN_NAME)
+    plugins = dict(profile.plugins)
     plugins.setdefault("multiPoint", PluginSet())
     for point, given in plugins.items():
         enabled = tuple(plugin for plugin in given.enabled if plugin.name != devices.name)

@@ -57,7 +57,9 @@ class SecurityContextConstraints(BasePlugin):
     name = "SecurityContextConstraint"
 
     def __init__(self, assumptions: Assumptions, mirror: Mirror) -> None:
-        self._assumptions, self._snapshot, self._mirror = assumptions, assumptions.snapshot, mirror
+        self._assumptions = assumptions
+        self._snapshot = assumptions.snapshot
+        self._mirror = mirror
         self._admitted = group(((meta.namespace(pod), _account(pod)), pod) for pod in self._snapshot.of(PODS))
 
     async def mutate(self, request: AdmissionRequest) -> None:
@@ -74,7 +76,9 @@ class SecurityContextConstraints(BasePlugin):
         _restrict(request.spec(), _ids(namespace, "uid-range").start)
 
     def _judge(self, request: AdmissionRequest, namespace: JSONObject, demands: set[str]) -> None:
-        pod, account, asked = request.subject, _account(request.subject), listing(sorted(demands), 3)
+        pod = request.subject
+        account = _account(request.subject)
+        asked = listing(sorted(demands), 3)
         # a pod without a controller may also use the constraints of the user who creates it
         is_judged = (meta.controller_of(pod) or {}).get("kind") not in {None, "Node"} and pod["spec"].get(
             "hostUsers", True
@@ -129,7 +133,8 @@ def _ids(namespace: JSONObject, kind: str) -> range:
     text = marks.get(f"openshift.io/sa.scc.{kind}") or marks.get("openshift.io/sa.scc.uid-range", "")
     if not (match := re.match(r"(\d{1,10})([/-])(\d{1,10})", text)):
         return _ALL_PROJECTS
-    start, second = int(match[1]), int(match[3])
+    start = int(match[1])
+    second = int(match[3])
     return range(start, start + second if match[2] == "/" else second + 1)
 
 

@@ -34,7 +34,8 @@ def is_ordinary(pod: JSONObject) -> bool:
 
     Sextant's annotations can make a container exit or wait, and a kubelet keeps track of who uses a claim.
     """
-    owner, spec = meta.controller_of(pod), pod["spec"]
+    owner = meta.controller_of(pod)
+    spec = pod["spec"]
     if owner is None or owner["kind"] not in _REPLICATING_KINDS or spec.get("restartPolicy") != "Always":
         return False
     if pod["status"].get("startTime") or spec.get("activeDeadlineSeconds") or spec.get("ephemeralContainers"):

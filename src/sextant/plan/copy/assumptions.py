@@ -104,7 +104,8 @@ class _WriteCaveats(BasePlugin):
 
     def __init__(self, assumptions: Assumptions, schemaless: Collection[str]) -> None:
         snapshot = assumptions.snapshot
-        self._note, self._schemaless = assumptions.note, schemaless
+        self._note = assumptions.note
+        self._schemaless = schemaless
         self._other_pods = set(map(meta.key_of, snapshot.other_pods or ()))
         self._copied_versions = {resource.group_resource: resource.version for resource in snapshot.objects}
         self._converted = {
@@ -114,7 +115,8 @@ class _WriteCaveats(BasePlugin):
         }
 
     async def validate(self, request: AdmissionRequest) -> None:
-        name, version = request.registered.group_resource, request.registered.resource.version
+        name = request.registered.group_resource
+        version = request.registered.resource.version
         if name in self._schemaless:
             text = f"The schema of {name} is unknown: they were not validated."
             unread = resources.CUSTOMRESOURCEDEFINITIONS

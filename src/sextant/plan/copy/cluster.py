@@ -91,7 +91,8 @@ class CopiedCluster(Cluster):
 
     def _scheduler_config(self) -> SchedulerConfig:
         """Return settings without extenders, and with a profile for every scheduler that has placed a copied pod."""
-        config, file = self._scheduler, self._scheduler.configuration
+        config = self._scheduler
+        file = self._scheduler.configuration
         if file.extenders:
             self.assumptions.note(SkippedCheck.of("scheduling", "The scheduler's extenders were not called."))
         specs = (pod["spec"] for pod in self._snapshot.of(PODS) if pod["spec"].get("nodeName"))

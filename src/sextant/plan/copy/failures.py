@@ -1,4 +1,7 @@
-"""Failures inside the copy. Its components log them and go on, which would leave a wrong verdict unnoticed."""
+"""Collects the errors that the copy's own controllers log.
+
+Its components log them and go on, which would leave a wrong verdict unnoticed.
+"""
 
 import logging
 from collections.abc import Callable
@@ -15,7 +18,8 @@ class FailureLog(logging.Handler):
         self._failure: tuple[str, BaseException] | None = None
 
     def emit(self, record: logging.LogRecord) -> None:
-        component, key = record.name.removeprefix("sextant."), getattr(record, "key", "")
+        component = record.name.removeprefix("sextant.")
+        key = getattr(record, "key", "")
         summary = f"the copy's {component} failed{key and f' on {key}'}"
         if record.exc_info and (error := record.exc_info[1]):
             self._failure = self._failure or (summary, error)

@@ -97,7 +97,10 @@ class Kubelets(StandIn):
         host: Host,
     ) -> None:
         super().__init__(context, assumptions)
-        self._informers, self._connected, self._directory, self._host = context.informers, connected, directory, host
+        self._informers = context.informers
+        self._connected = connected
+        self._directory = directory
+        self._host = host
         copied = [pod for pod in (*self._snapshot.of(PODS), *(self._snapshot.other_pods or ())) if by_node(pod)]
         self._frozen = {meta.uid(pod) for pod in copied if not is_starting(pod, self._snapshot.taken_at)}
         running = (pod["spec"].get("securityContext") or {} for pod in copied if pods.phase(pod) == "Running")
@@ -129,7 +132,8 @@ class Kubelets(StandIn):
             await kubelet.runtime.stop()
 
     async def reconcile(self, pod: JSONObject) -> None:
-        node, uid = pod["spec"].get("nodeName"), meta.uid(pod)
+        node = pod["spec"].get("nodeName")
+        uid = meta.uid(pod)
         if node not in self._connected or node not in self._stores[NODES]:
             return
         if pods.is_finished(pod):
@@ -165,7 +169,8 @@ class Kubelets(StandIn):
 
     async def _can_attach(self, pod: JSONObject) -> bool:
         """Whether no other node keeps one of the pod's disks. Where that is up to the scheduler, it is only noted."""
-        observations, node = self._assumptions.observations, pod["spec"]["nodeName"]
+        observations = self._assumptions.observations
+        node = pod["spec"]["nodeName"]
         for claim in filter(None, map(self._stores[PERSISTENTVOLUMECLAIMS].get, claims_of_pod(pod))):
             exclusive = is_exclusive(claim, self._snapshot, self._assumptions.mirror)
             if exclusive is False:
@@ -207,7 +212,8 @@ class Kubelets(StandIn):
         return left <= 0
 
     async def _terminate(self, pod: JSONObject) -> None:
-        name, namespace = meta.name(pod), meta.namespace(pod)
+        name = meta.name(pod)
+        namespace = meta.namespace(pod)
         if foreign := [finalizer for finalizer in meta.finalizers(pod) if finalizer not in _BUILT_IN_FINALIZERS]:
             self._assumptions.note(f"An operator is assumed to remove {', '.join(foreign)} from the pods that stop.")
             patch = {"metadata": {"$deleteFromPrimitiveList/finalizers": foreign}}
@@ -253,7 +259,8 @@ class Kubelets(StandIn):
         return pod
 
     def _admit(self, pod: JSONObject) -> Rejection | None:
-        rejection, name = forbidden_sysctl(pod, self._allowed_sysctls), pod["spec"]["nodeName"]
+        rejection = forbidden_sysctl(pod, self._allowed_sysctls)
+        name = pod["spec"]["nodeName"]
         if rejection:
             self._assumptions.note("Nodes are assumed to allow only the unsafe sysctls that running pods use.")
         elif not _was_scheduled(pod) and self._snapshot.has_seen(NODES) and (node := self._stores[NODES].get(name)):

@@ -36,7 +36,10 @@ _BATCH_OBJECTS = 100
 
 
 class Mirror:
-    """The current objects. ``written_at`` is the monotonic time of the last write to anything but an Event."""
+    """The copy's current objects, decoded.
+
+    ``written_at`` is the monotonic time of the last write to anything but an Event.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self.subscribers: list[Subscriber] = []
@@ -99,11 +102,15 @@ class Mirror:
 
     def observe(self, commit: Commit, new: JSONObject | None = None) -> None:
         """Follow a commit. ``new`` is the object that it has stored, if the caller has that decoded."""
-        resource, key, self._revision = commit.resource, commit.key, commit.revision
+        resource = commit.resource
+        key = commit.key
+        self._revision = commit.revision
         if resource.plural != "events":
-            self.written_at, self.last_written = self._clock.monotonic(), key.decode().removeprefix("/registry/")
+            self.written_at = self._clock.monotonic()
+            self.last_written = key.decode().removeprefix("/registry/")
         prefix = _prefix(resource.group, resource.version, resource.plural)
-        is_hidden, watchers = key in self._hidden[prefix], self._watchers[prefix]
+        is_hidden = key in self._hidden[prefix]
+        watchers = self._watchers[prefix]
         objects = (self._hidden if is_hidden else self._objects)[prefix]
         old = objects.get(key)
         if commit.new is None:

@@ -25,12 +25,14 @@ class ReplayedMutations(BasePlugin):
     name = "ReplayedMutations"
 
     def __init__(self, snapshot: Snapshot, note: Callable[[str], None]) -> None:
-        self._snapshot, self._note = snapshot, note
+        self._snapshot = snapshot
+        self._note = note
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.operation != CREATE or not request.concerns("", "pods"):
             return
-        pod, spec = request.subject, request.spec()
+        pod = request.subject
+        spec = request.spec()
         tolerations = []
         if _TOLERATES_EXTENDED_RESOURCES.search(self._snapshot.version.get("gitVersion", "")):
             extended = (name for name in pod_resources(spec, "limits") if "/" in name)

@@ -53,7 +53,8 @@ class DirectClient(RestClient):
 
     def __init__(self, client: RestClient, registry: ResourceRegistry, mirror: Mirror) -> None:
         super().__init__(client.transport, client.user_agent, clock=client.clock, initial_list=client.initial_list)
-        self._registry, self._mirror = registry, mirror
+        self._registry = registry
+        self._mirror = mirror
 
     async def get(self, resource: Any, name: str, namespace: str = "", **options: str) -> Any:
         if options or resource not in _OFTEN_READ:

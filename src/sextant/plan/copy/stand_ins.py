@@ -29,7 +29,9 @@ class StandIn(ABC):
     reads: tuple[ResourceType, ...] = ()
 
     def __init__(self, context: ControllerContext, assumptions: Assumptions) -> None:
-        self._client, self._assumptions, self._snapshot = context.client, assumptions, assumptions.snapshot
+        self._client = context.client
+        self._assumptions = assumptions
+        self._snapshot = assumptions.snapshot
         self._stores = {kind: context.informers.informer(kind).store for kind in (self.resource, *self.reads)}
         self.runner = Runner(type(self).__name__, self._sync, context.clock, concurrency=16)
         self.runner.watch(context.informers.informer(self.resource))
@@ -67,7 +69,8 @@ class Provisioner(StandIn):
             await self._client.create(PERSISTENTVOLUMES, volume_for(claim, {}))
 
     def _is_volume_assumed(self, claim: JSONObject) -> bool:
-        volume_name, class_name = claim["spec"].get("volumeName"), storage_class_of(claim)
+        volume_name = claim["spec"].get("volumeName")
+        class_name = storage_class_of(claim)
         if volume_name or (names_storage_class(claim) and not class_name):
             return self._assumptions.assumes(PERSISTENTVOLUMES, "", volume_name or f"for {meta.key_of(claim)}")
         return self._assumptions.assumes(STORAGECLASSES, "", class_name or "(default)")
@@ -75,7 +78,8 @@ class Provisioner(StandIn):
     def _topology(self, claim: JSONObject, storage_class: JSONObject) -> list[JSONObject]:
         allowed = [term["matchLabelExpressions"] for term in storage_class.get("allowedTopologies") or ()]
         if node := self._stores[NODES].get(meta.annotations(claim).get(SELECTED_NODE, "")):
-            labels, keys = meta.labels(node), self._topology_keys(storage_class["provisioner"], meta.name(node))
+            labels = meta.labels(node)
+            keys = self._topology_keys(storage_class["provisioner"], meta.name(node))
             allowed = [[{"key": key, "values": [labels[key]]} for key in keys if key in labels]]
         return [{"matchExpressions": [entry | {"operator": "In"} for entry in term]} for term in allowed if term]
 
@@ -156,7 +160,8 @@ class Autoscaler(StandIn):
         return []
 
     async def reconcile(self, autoscaler: JSONObject) -> None:
-        spec, namespace = autoscaler["spec"], meta.namespace(autoscaler)
+        spec = autoscaler["spec"]
+        namespace = meta.namespace(autoscaler)
         target = spec["scaleTargetRef"]
         rivals = [
             other["spec"]["scaleTargetRef"] for other in self._stores[self.resource].by_index("namespace", namespace)

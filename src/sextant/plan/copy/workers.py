@@ -81,8 +81,11 @@ class CopyWorkers(Workers):
         scheduler: SchedulerConfig,
     ) -> None:
         self.lost_at = -math.inf
-        self._assumptions, self._snapshot, self._mirror = assumptions, assumptions.snapshot, mirror
-        self._directory, self._registry = directory, api.server.registry
+        self._assumptions = assumptions
+        self._snapshot = assumptions.snapshot
+        self._mirror = mirror
+        self._directory = directory
+        self._registry = api.server.registry
         self._awaited: list[Runner] = []
         config = ControllersConfig(root_ca=_root_ca(self._snapshot), terminated_pods_kept=sys.maxsize)
         has_nodes = self._snapshot.has_seen(NODES)

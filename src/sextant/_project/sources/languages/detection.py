@@ -49,7 +49,10 @@ _OTHER_LANGUAGES = {
 
 @dataclass(frozen=True, slots=True)
 class Language:
-    """A kind of project. ``check`` raises ``NotRunnableError`` for one without a program, at little cost."""
+    """A language or framework for which a Dockerfile can be generated.
+
+    ``check`` raises ``NotRunnableError`` for one without a program, at little cost.
+    """
 
     markers: Sequence[str]
     check: Callable[[Folder], None]

@@ -109,7 +109,8 @@ class ManifestGenerator:
         return self._plugins[name]
 
     async def _tree(self, source: Source) -> Path:
-        url, revision = source.repo_url, source.target_revision
+        url = source.repo_url
+        revision = source.target_revision
         if url.startswith("oci://"):
             parent, _, name = url.rstrip("/").rpartition("/")
             if source.chart or (source.helm != Helm() and source.path in ("", ".")):
@@ -210,7 +211,8 @@ class ManifestGenerator:
         return [obj for obj in objects if not (entry.skip_hooks and "helm.sh/hook" in meta.annotations(obj))]
 
     async def _helm(self, place: _Place) -> Build:
-        source, options = place.source, place.source.helm
+        source = place.source
+        options = place.source.helm
         values = [await self._values(place, name) for name in await self._value_files(place)]
         inline = options.values_object
         values.append(files.mapping(options.values.encode(), "helm.values") if inline is None else inline)

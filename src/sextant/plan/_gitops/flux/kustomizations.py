@@ -135,7 +135,9 @@ def _edit(artifact: Artifact, folder: Path, spec: KustomizationSpec, overlay: Ov
 def _finished(
     built: list[JSONObject], ref: ObjectRef, spec: KustomizationSpec, variables: Variables, *, knows_fields: bool
 ) -> Rendered:
-    objects, withheld, guessed = [], [], []
+    objects = []
+    withheld = []
+    guessed = []
     notes: list[Entry] = []
     unknown: list[tuple[JSONObject, str]] = []
     labels = owners.origin_labels(ref) | spec.common_metadata.labels

@@ -226,7 +226,9 @@ class HelmReleases:
 def _repeats(manifests: Manifests, *, in_hooks: bool) -> Iterator[str]:
     """Describe the keys and objects that occur twice. Helm takes the last, but Flux adds its labels with kustomize."""
     for _, value, key in files.split_documents(manifests.joined.encode(), "the output of helm"):
-        for obj in files.objects_in(value, "the output of helm") if key else ():
+        if not key:
+            continue
+        for obj in files.objects_in(value, "the output of helm"):
             if bool(hook_events(obj)) == in_hooks:
                 yield f"the manifest of {ObjectRef.of(obj)} has the key {key} twice"
     named = (obj for obj in manifests.objects if bool(hook_events(obj)) == in_hooks and meta.name(obj))

@@ -24,7 +24,9 @@ from sextant.plan._policies.model import (
 )
 
 CONSTRAINTS = "constraints.gatekeeper.sh"
-_TEMPLATES, _CONFIG, _MUTATIONS = "templates.gatekeeper.sh", "config.gatekeeper.sh", "mutations.gatekeeper.sh"
+_TEMPLATES = "templates.gatekeeper.sh"
+_CONFIG = "config.gatekeeper.sh"
+_MUTATIONS = "mutations.gatekeeper.sh"
 _WEBHOOK = "validation.gatekeeper.sh"
 _DEFAULT_WEBHOOK: JSONObject = {
     "clientConfig": {"service": {"namespace": "gatekeeper-system"}},
@@ -44,10 +46,14 @@ _VARIABLES = [
 
 
 class Gatekeeper:
-    """The installation. If its webhook is not among the objects, the chart's default is assumed."""
+    """The installation of Gatekeeper in a cluster.
+
+    If its webhook is not among the objects, the chart's default is assumed.
+    """
 
     def __init__(self, inventory: Inventory, gator: Gator) -> None:
-        self.inventory, self.gator = inventory, gator
+        self.inventory = inventory
+        self.gator = gator
         self._webhook = next((one for one in inventory.webhooks() if one["name"] == _WEBHOOK), _DEFAULT_WEBHOOK)
 
     def rules(self) -> list[Rule]:
@@ -102,7 +108,8 @@ class GatekeeperMutator(Mutator):
 class Constraint(Rule):
     def __init__(self, constraint: JSONObject, engine: Gatekeeper) -> None:
         super().__init__(constraint)
-        self._engine, self._inventory = engine, engine.inventory
+        self._engine = engine
+        self._inventory = engine.inventory
         self._template = self._inventory.find(ObjectRef("ConstraintTemplate", "", self.ref.kind.lower(), _TEMPLATES))
 
     @property

@@ -75,7 +75,8 @@ def _files(suite: Mapping[str, Sequence[Case]], names: Mapping[Case, str]) -> di
     files: dict[str, bytes] = {}
     tests = []
     for test, cases in suite.items():
-        template, constraint = f"{test}-template.json", f"{test}-constraint.json"
+        template = f"{test}-template.json"
+        constraint = f"{test}-constraint.json"
         files |= {template: cases[0].template, constraint: cases[0].constraint}
         checks = []
         for case in cases:

@@ -136,7 +136,8 @@ class _Module:
 
     def _receivers(self, start: int, end: int, modules: "list[_Module]") -> list[str]:
         """Return the variables that get the value between two positions, or none if it may go anywhere else."""
-        before, after = self._tokens[start - 1], self._tokens[end]
+        before = self._tokens[start - 1]
+        after = self._tokens[end]
         if after == ":=" and end == start + 1:  # the variable's own declaration
             return [self._tokens[start]]
         if before == ":=" and after in ("\n", ";", "}") and start in self._nested:

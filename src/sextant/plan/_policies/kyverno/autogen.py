@@ -7,7 +7,8 @@ import orjson
 
 from sextant.plan._policies.model import Request
 
-TEMPLATE, JOB_TEMPLATE = "spec.template", "spec.jobTemplate.spec.template"
+TEMPLATE = "spec.template"
+JOB_TEMPLATE = "spec.jobTemplate.spec.template"
 _TEMPLATE_PATHS = {
     "daemonsets.apps": TEMPLATE,
     "deployments.apps": TEMPLATE,

@@ -137,7 +137,8 @@ def _batches(cases: Sequence[Case]) -> list[list[Case]]:
     numbers: dict[tuple[Request, bool], int] = {}
     batches = defaultdict(list)
     for case in cases:
-        operation, version = case.operation, (case.request, case.is_about_old)
+        operation = case.operation
+        version = (case.request, case.is_about_old)
         if version not in numbers:
             numbers[version] = versions[operation, ObjectRef.of(case.subject)]
             versions[operation, ObjectRef.of(case.subject)] += 1

@@ -40,8 +40,12 @@ class PolicyRule(Rule):
         self, policy: JSONObject, rule: JSONObject, path: str, installation: Installation, cli: KyvernoCli
     ) -> None:
         super().__init__(policy)
-        self._spec, self._rule, self._path = spec_of(policy), rule, path
-        self._installation, self._inventory, self._cli = installation, installation.inventory, cli
+        self._spec = spec_of(policy)
+        self._rule = rule
+        self._path = path
+        self._installation = installation
+        self._inventory = installation.inventory
+        self._cli = cli
 
     def matches(self, request: Request) -> bool:
         if self._spec.get("admission") is False or self.ref.namespace not in ("", request.namespace):
@@ -79,7 +83,8 @@ class PolicyRule(Rule):
     def _validations(self) -> Validations:
         require_known(self._rule, _CEL_RULE_FIELDS)
         rule = rewritten(self._rule, self._path, keeps_namespace=False)
-        validate, cel = rule["validate"], rule["validate"]["cel"]
+        validate = rule["validate"]
+        cel = rule["validate"]["cel"]
         require_known(validate, "cel message failureAction failureActionOverrides allowExistingViolations")
         require_known(cel, "expressions variables auditAnnotations generate")
         if "{{" in str(validate):
@@ -104,7 +109,8 @@ class PolicyRule(Rule):
         return any(self._is_enforced(check, request) for check in checks)
 
     def _is_enforced(self, check: JSONObject, request: Request) -> bool:
-        action, overrides = self._usual_action(check), check.get("failureActionOverrides")
+        action = self._usual_action(check)
+        overrides = check.get("failureActionOverrides")
         if not overrides and check.get("failureAction") and not _is_enforcing(action):
             return False  # the policy's overrides can only soften a rule's own action
         for override in overrides or self._spec.get("validationFailureActionOverrides") or ():

@@ -66,7 +66,8 @@ def _describes(description: JSONObject, request: Request, inventory: Inventory) 
 
 def _has_marks(description: JSONObject, request: Request) -> bool:
     """Whether the object has the annotations and labels that a filter asks for."""
-    annotations, selector = description.get("annotations") or {}, description.get("selector") or {}
+    annotations = description.get("annotations") or {}
+    selector = description.get("selector") or {}
     request.require_labels(selector | {"annotations": annotations})
     present = meta.annotations(request.latest)
     has_annotations = all(_has_entry(present, key, value) for key, value in annotations.items())

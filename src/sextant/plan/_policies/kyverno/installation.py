@@ -14,7 +14,8 @@ from sextant.plan._policies.kyverno.filters import is_kind, lists
 from sextant.plan._policies.matching import selectors_match
 from sextant.plan._policies.model import Inventory, Request, UndecidedError
 
-RULES_GROUP, CEL_GROUP = "kyverno.io", "policies.kyverno.io"
+RULES_GROUP = "kyverno.io"
+CEL_GROUP = "policies.kyverno.io"
 _WEBHOOK = re.compile(r"(n?vpol\.)?validate\.kyverno\.svc\b")
 _POLICIES = ("clusterpolicies", "policies", "validatingpolicies", "namespacedvalidatingpolicies")
 _MUTATING = ("mutatingpolicies", "namespacedmutatingpolicies", "clusterpolicies", "policies")

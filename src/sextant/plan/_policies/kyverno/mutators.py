@@ -22,11 +22,15 @@ def mutators(installation: Installation) -> list[Mutator]:
 
 
 class KyvernoMutator(Mutator):
-    """Autogen is taken to be on, so a mutation of pods also reaches their workloads."""
+    """A Kyverno policy that may change an object during its admission.
+
+    Autogen is taken to be on, so a mutation of pods also reaches their workloads.
+    """
 
     def __init__(self, policy: JSONObject, installation: Installation) -> None:
         super().__init__(policy)
-        self._installation, self._inventory = installation, installation.inventory
+        self._installation = installation
+        self._inventory = installation.inventory
 
     def matches(self, request: Request) -> bool:
         if meta.namespace(self.policy) not in ("", request.namespace):
@@ -55,10 +59,11 @@ def _mutating_rules(policy: JSONObject) -> list[JSONObject]:
     """
     found = []
     rules = spec_of(policy).get("rules")
-    for rule in rules if isinstance(rules, list) else ():
-        match rule:
-            case {"mutate": {"targets": [_, *_]}}:
-                pass
-            case dict() if rule.get("mutate") or rule.get("verifyImages"):
-                found.append(rule)
+    if isinstance(rules, list):
+        for rule in rules:
+            match rule:
+                case {"mutate": {"targets": [_, *_]}}:
+                    pass
+                case dict() if rule.get("mutate") or rule.get("verifyImages"):
+                    found.append(rule)
     return found

@@ -42,8 +42,10 @@ class ValidatingPolicy(Rule):
 
     def __init__(self, policy: JSONObject, path: str, installation: Installation) -> None:
         super().__init__(policy)
-        self._spec, self._path = spec_of(policy), path
-        self._installation, self._inventory = installation, installation.inventory
+        self._spec = spec_of(policy)
+        self._path = path
+        self._installation = installation
+        self._inventory = installation.inventory
 
     def matches(self, request: Request) -> bool:
         evaluation = self._spec.get("evaluation") or {}

@@ -43,7 +43,9 @@ class RemovedApis:
     def check(self) -> None:
         built_in = {resource.group for resource in catalog().resources()}
         for resource, objects in self.snapshot.objects.items():
-            for obj in objects if resource.group in built_in else ():
+            if resource.group not in built_in:
+                continue
+            for obj in objects:
                 self._check_object(obj)
         for record in _releases(self.snapshot):
             self._check_release(record)
@@ -72,9 +74,11 @@ class RemovedApis:
             return
         details = [f"{manager} last wrote it as {_removal(version, kind)}" for manager, version, _ in uses]
         if any(is_applied for _, _, is_applied in uses):
-            entries, message = self.applied.problems, f"its manifest cannot be applied to Kubernetes 1.{self.target}"
+            entries = self.applied.problems
+            message = f"its manifest cannot be applied to Kubernetes 1.{self.target}"
         else:
-            entries, message = self.applied.notes, f"a client may use an API that Kubernetes 1.{self.target} lacks"
+            entries = self.applied.notes
+            message = f"a client may use an API that Kubernetes 1.{self.target} lacks"
         entries.append(Entry("api", ObjectRef.of(obj), message, tuple(dict.fromkeys(details))))
 
     def _check_release(self, record: JSONObject) -> None:

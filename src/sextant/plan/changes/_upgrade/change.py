@@ -41,7 +41,9 @@ class Upgrade:
         return int(match[1])
 
     async def apply(self, copy: Rehearsal, _source: RestClient | None, _redactor: Redactor) -> Applied:
-        snapshot, target, applied = copy.snapshot, self._target(), Applied()
+        snapshot = copy.snapshot
+        target = self._target()
+        applied = Applied()
         reported = snapshot.version.get("gitVersion", "")
         if not (match := _VERSION.fullmatch(reported)):
             raise PlanError(f'cannot plan an upgrade from the unknown version "{reported}"')
@@ -91,7 +93,8 @@ def _note_undisruptable(copy: Rehearsal, karpenter_nodes: set[str]) -> None:
 
 
 async def _upgrade_in_place(copy: Rehearsal, node: JSONObject, applied: Applied) -> None:
-    name, spec = meta.name(node), node.get("spec") or {}
+    name = meta.name(node)
+    spec = node.get("spec") or {}
     await copy.cluster.workers.fleet.cordon(name)
     applied.refusals += await drain(copy, name, skips_unmanaged=True)
     restored = {field: spec.get(field) for field in ("taints", "unschedulable")}
@@ -102,7 +105,8 @@ async def _upgrade_in_place(copy: Rehearsal, node: JSONObject, applied: Applied)
 
 async def _replace(copy: Rehearsal, node: JSONObject, applied: Applied) -> None:
     """Add a node like this one, then drain and delete it. If the drain is blocked, it stays and the upgrade goes on."""
-    name, fleet = meta.name(node), copy.cluster.workers.fleet
+    name = meta.name(node)
+    fleet = copy.cluster.workers.fleet
     if not is_fargate(node):
         successor = await fleet.add(NodeTemplate.like(node))
         applied.written[ObjectRef("Node", "", successor)] = "created"

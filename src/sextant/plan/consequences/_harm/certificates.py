@@ -93,7 +93,8 @@ def _uncovered(state: State, secrets: list[ObjectRef], host: str) -> str:
 
 def _misdirected(before: State, state: State) -> Iterator[Harm]:
     for (ref, title), callee in state.derived(_callees).items():
-        service, secrets = state.find(callee.service), _mounted_secrets(state, callee)
+        service = state.find(callee.service)
+        secrets = _mounted_secrets(state, callee)
         # ``traffic`` reports the Service of a required webhook, and the deleted one of an aggregated API.
         is_reported = callee.is_required and (ref.kind in WEBHOOK_KINDS or before.find(callee.service))
         if not service and not is_reported and state.has_read("Service", callee.service.namespace):
@@ -117,7 +118,8 @@ def _self_admitting(state: State) -> Iterator[Harm]:
     """Find the required webhooks that have to admit their own pods, and so cannot recover from an outage."""
     for obj in (one for kind in WEBHOOK_KINDS for one in state.all(kind)):
         for webhook in obj.get("webhooks") or ():
-            ref, title = ObjectRef.of(obj), f"webhook {webhook['name']}"
+            ref = ObjectRef.of(obj)
+            title = f"webhook {webhook['name']}"
             callee = state.derived(_callees).get((ref, title))
             is_selective = any(webhook.get(key) for key in ("namespaceSelector", "objectSelector", "matchConditions"))
             if (
@@ -136,7 +138,8 @@ def _admits_pods(rule: JSONObject) -> bool:
 
 
 def _mismatch(comparison: Comparison, old: _Callee, new: _Callee) -> str:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     secrets = _mounted_secrets(after, new)
     is_injected = any("inject-ca" in key for key in meta.annotations(new.owner))
     if is_injected or (new.owner.get("spec") or {}).get("insecureSkipTLSVerify"):
@@ -158,10 +161,8 @@ def _renamed_hosts(comparison: Comparison) -> Iterator[Harm]:
             continue
         former = {entry.get("secretName"): entry.get("hosts") or [] for entry in old["spec"].get("tls") or ()}
         for entry in new["spec"].get("tls") or ():
-            secret, had = (
-                ObjectRef("Secret", ref.namespace, entry.get("secretName", "")),
-                former.get(entry.get("secretName")),
-            )
+            secret = ObjectRef("Secret", ref.namespace, entry.get("secretName", ""))
+            had = former.get(entry.get("secretName"))
             is_kept = secret.name and secret not in written and secret not in comparison.after.derived(_issued)
             for host in (host for host in entry.get("hosts") or () if had and host_patterns(host).isdisjoint(had)):
                 evidence = _uncovered(comparison.after, [secret], host)

@@ -103,7 +103,8 @@ def _cron_pods(objects: Iterable[JSONObject]) -> Iterator[JSONObject]:
     """Yield a pending pod for each CronJob, so that the rules about pods see its next run."""
     for obj in objects:
         if (obj["kind"], obj["apiVersion"]) == ("CronJob", "batch/v1") and not obj["spec"].get("suspend"):
-            template, name = template_of(obj), meta.name(obj)
+            template = template_of(obj)
+            name = meta.name(obj)
             owner = {"apiVersion": "batch/v1", "kind": "CronJob", "name": name, "controller": True}
             identity = {"name": f"{name}-next", "namespace": meta.namespace(obj), "ownerReferences": [owner]}
             yield template | {"apiVersion": "v1", "kind": "Pod", "metadata": meta.metadata(template) | identity}

@@ -26,11 +26,13 @@ _Calls = dict[tuple[ObjectRef, ObjectRef, int | None], Call]
 
 
 def check(comparison: Comparison) -> Iterator[Harm]:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     reduced = {ref.namespace for ref in reduced_services(comparison)}
     concerned = {one.ref for one in comparison.revisions}
     concerned |= {one.ref for one in comparison.workloads if one.ref.namespace in reduced}
-    former, current = _calls(before, concerned), _calls(after, concerned)
+    former = _calls(before, concerned)
+    current = _calls(after, concerned)
     redirected = {(key[0], _place(call)) for key, call in former.items() if key not in current and before.find(key[1])}
     for (client, target, port), call in current.items():
         is_known = (client, target, port) in former
@@ -84,7 +86,8 @@ def _is_local(call: Call) -> bool:
 
 def _bare_hosts(state: State, client: ObjectRef) -> Iterator[Call]:
     """Yield the addresses that only a setting's name marks as such, as in ``--db-host=db``."""
-    pod, resolver = state.derived(next_pods)[client], state.derived(Resolver)
+    pod = state.derived(next_pods)[client]
+    resolver = state.derived(Resolver)
     for container in containers(pod):
         for setting, value in settings_of(state, container).items():
             is_host = _HOST_SETTING.search(setting.name)
@@ -112,8 +115,10 @@ def _taken_away(comparison: Comparison, client: ObjectRef, target: ObjectRef, ca
 
     An address may be unused if it is in a file, is a bare word, or is the program's own.
     """
-    before, after = comparison.before, comparison.after
-    old, new = before.find(target), after.find(target)
+    before = comparison.before
+    after = comparison.after
+    old = before.find(target)
+    new = after.find(target)
     is_own = bool(old and any(workload(before, pod) == client for pod in backends(before, old)))
     is_used = call.evidence.object is not None and not _is_in_file(call) and not is_own
     is_certain = is_used and _leads_somewhere(before, target, call.port)

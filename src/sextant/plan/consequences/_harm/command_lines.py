@@ -94,11 +94,13 @@ def _unquoted_urls(state: State, container: Container) -> Iterator[str]:
 
 
 def _lost_words(old: Container, new: Container) -> Iterator[str]:
-    before, after = dict(flags_of(old)), dict(flags_of(new))
+    before = dict(flags_of(old))
+    after = dict(flags_of(new))
     for name, value in after.items():
         if value == UNKNOWN and before.get(name, "") not in ("", "true", UNKNOWN):
             yield f"the flag {name} loses its value"
-    had, has = old.spec.get("args") or [], new.spec.get("args") or []
+    had = old.spec.get("args") or []
+    has = new.spec.get("args") or []
     is_same_program = has_same_image(old, new) and old.spec.get("command") == new.spec.get("command")
     if is_same_program and had and has and re.fullmatch(r"[a-z]+", had[0] or "") and had[1:2] == has[:1]:
         yield "it loses its first argument, which may be a subcommand"

@@ -60,7 +60,8 @@ class Comparison:
     @cached_property
     def workloads(self) -> list[Revision]:
         """The workloads that remain after the change. Of Jobs, only those that the change starts count."""
-        former, written = self.before.derived(next_pods), set(self.written)
+        former = self.before.derived(next_pods)
+        written = set(self.written)
         pods = sorted(self.after.derived(next_pods).items())
         return [Revision(ref, former.get(ref), pod) for ref, pod in pods if ref.kind != "Job" or ref in written]
 
@@ -104,7 +105,9 @@ def next_pods(state: State) -> dict[ObjectRef, JSONObject]:
     """Return the pod that each active workload would start. A claim template counts as a claim of its own name."""
     pods = {}
     for obj in (obj for kind in (*REPLICATED_KINDS, "CronJob", "Job", "Pod") for obj in state.all(kind)):
-        ref, spec, template = ObjectRef.of(obj), obj["spec"], template_of(obj)
+        ref = ObjectRef.of(obj)
+        spec = obj["spec"]
+        template = template_of(obj)
         has_no_pods = spec.get("replicas") == 0 and ref not in state.derived(lent_templates)
         is_idle = has_no_pods or spec.get("suspend") or not is_live(obj)
         if is_idle or owner_of(state, obj) != ref:

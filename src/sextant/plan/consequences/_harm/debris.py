@@ -57,7 +57,9 @@ def _faults(obj: JSONObject) -> Iterator[tuple[str, str]]:
     for place, text in _texts(obj, ""):
         content = _COMMENT.sub("", text)
         yield from ((description, place) for description, mark in _MARKS.items() if mark.search(content))
-    for key, text in (obj.get("data") or {}).items() if obj.get("kind") == "ConfigMap" else ():
+    if obj.get("kind") != "ConfigMap":
+        return
+    for key, text in (obj.get("data") or {}).items():
         if fault := script_defect(key, text) or _syntax_error(key, text):
             yield fault, f"data.{key}"
 
@@ -109,9 +111,10 @@ def _malformed_arguments(_state: State, container: Container) -> Iterator[str]:
         elif re.fullmatch(r"--[\w.-]++ \S++", word):
             yield f"the flag {name} and its value are a single argument, with a space"
     flags = [flag for flag in flags_of(container) if flag[0].startswith("--")]
-    for name, values in group(flags).items() if not any(" " in word for word in arguments_of(container)) else ():
-        if len(set(values)) < len(values) or {"true", "false"} <= set(values):
-            yield f"the flag {name} is given twice"
+    if not any(" " in word for word in arguments_of(container)):
+        for name, values in group(flags).items():
+            if len(set(values)) < len(values) or {"true", "false"} <= set(values):
+                yield f"the flag {name} is given twice"
     for name, variables in group((one["name"], str(one)) for one in container.spec.get("env") or ()).items():
         if len(set(variables)) > 1:
             yield f"the variable {name} is set twice, and the last value wins"

@@ -56,7 +56,8 @@ def _prefix(route: Route) -> str:
 
 
 def _lost_routes(comparison: Comparison) -> Iterator[Harm]:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     served = {(host, _prefix(one), one.is_exact) for one in after.derived(routes) for host in one.hosts or ("*",)}
     hosts = {host for host, _, _ in served}
     inheriting = {one.service for one in after.derived(routes) if not one.hosts}
@@ -66,7 +67,9 @@ def _lost_routes(comparison: Comparison) -> Iterator[Harm]:
         steps = _prefix(route).split("/")
         covering = [("/".join(steps[:length]), False) for length in range(1, len(steps) + 1)]
         covering.append((_prefix(route), route.is_exact))
-        for host in route.hosts or ("*",) if not is_internal else ():
+        if is_internal:
+            continue
+        for host in route.hosts or ("*",):
             names = host_patterns(host) | ({"*"} if route.service in inheriting else set())
             if served.isdisjoint((name, *path) for name in names for path in covering):
                 lost.append((ObjectRef.of(route.owner), host + (route.path if host in hosts or host == "*" else "")))
@@ -92,7 +95,8 @@ def _may_be_taken_over(comparison: Comparison, addresses: list[str]) -> bool:
 
 
 def _deleted_services(comparison: Comparison) -> Iterator[Harm]:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     governed = group(((meta.namespace(one), one["spec"].get("serviceName")), one) for one in after.all("StatefulSet"))
     for ref in comparison.written:
         old = before.find(ref) if (ref.kind, ref.group) == ("Service", "") and not after.find(ref) else None
@@ -154,7 +158,8 @@ def _retargeted_ports(comparison: Comparison, old: JSONObject, new: JSONObject) 
         had, has = ({port["containerPort"] for port in declared_ports(one)} for one in (former, pod))
         for port in new["spec"].get("ports") or ():
             previous = service_port(old, port["port"])
-            was, now = target_port(former, previous) if previous else None, target_port(pod, port)
+            was = target_port(former, previous) if previous else None
+            now = target_port(pod, port)
             if was != now and was in has and now in had and port not in old["spec"]["ports"]:
                 yield f"its port {port['port']} leads to the pods' port {now} instead of {was}, which they still have"
 

@@ -13,7 +13,8 @@ _CLAIM = "PersistentVolumeClaim"
 
 def check(comparison: Comparison) -> Iterator[Harm]:
     for ref in (ref for ref in comparison.written if ref.kind in (*REPLICATED_KINDS, _CLAIM)):
-        old, new = comparison.before.find(ref), comparison.after.find(ref)
+        old = comparison.before.find(ref)
+        new = comparison.after.find(ref)
         if not new or meta.controller_of(new) or (old and hook_events(old) and meta.uid(old) == meta.uid(new)):
             continue
         events = [event for event in hook_events(new) if event.endswith("-upgrade")]

@@ -30,7 +30,8 @@ async def look_up(comparison: Comparison, downloads: Downloads) -> tuple[Images,
     gaps = []
     for ref, old, new in _started_differently(comparison):
         for container in filter(None, (new, old)):
-            name, reference = _name(container), image_of(container)
+            name = _name(container)
+            reference = image_of(container)
             if reference and name not in images and name not in failures:
                 try:
                     images[name] = await read_image(downloads, reference)
@@ -60,7 +61,8 @@ def _is_surely_absent(images: Images, old: Container | None, new: Container) -> 
 
     A registry may hide a private repository behind 404. So it must show the predecessor from the same one.
     """
-    had, has = image_of(old) if old else None, image_of(new)
+    had = image_of(old) if old else None
+    has = image_of(new)
     is_shown = old and had and has and had.repository == has.repository and images.get(_name(old))
     return bool(is_shown) and images.get(_name(new), Image()) is None
 
@@ -68,7 +70,8 @@ def _is_surely_absent(images: Images, old: Container | None, new: Container) -> 
 def check(comparison: Comparison) -> Iterator[Harm]:
     images = comparison.images
     for ref, old, new in _started_differently(comparison):
-        image, former = images.get(_name(new)), images.get(_name(old)) if old else None
+        image = images.get(_name(new))
+        former = images.get(_name(old)) if old else None
         if _is_surely_absent(images, old, new):
             yield harm("pods", ref, f"{new.title}: its registry has no image {_name(new)}", is_certain=True)
         known = set(_refusals(comparison.before, old, former)) if old and former else set()
@@ -94,7 +97,9 @@ def _root_refusal(before: State, container: Container) -> Iterator[str]:
 
     Without the image itself, a running container's status may show that the image's user is root.
     """
-    for one in (one for pod in before.all("Pod") for one in containers(pod)) if _needs_numeric_user(container) else ():
+    if not _needs_numeric_user(container):
+        return
+    for one in (one for pod in before.all("Pod") for one in containers(pod)):
         is_root = ((one.status.get("user") or {}).get("linux") or {}).get("uid") == 0
         if is_root and has_same_image(one, container) and "runAsUser" not in security_of(one):
             yield "it has runAsNonRoot, but its image runs as root, so the kubelet does not start it"
@@ -128,7 +133,8 @@ def _other_ports(state: State, container: Container, image: Image) -> Iterator[s
 
 def _differences(state: State, container: Container, old: Image, new: Image) -> Iterator[str]:
     """Yield what the container relies on, and its new image does differently."""
-    command, security = container.spec.get("command"), security_of(container)
+    command = container.spec.get("command")
+    security = security_of(container)
     if _programs(old) != _programs(new):
         names_old_program = command and old.entrypoint and command[0] == old.entrypoint[0] not in new.entrypoint
         if names_old_program or (container.spec.get("args") and not command):

@@ -22,7 +22,8 @@ def check(comparison: Comparison) -> Iterator[Harm]:
 
     The messages have no counts or times, which would change a finding's ID with each run.
     """
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     failing = {(flow.source, flow.target) for flow in comparison.flows if flow.is_current}
     in_use = {
         (flow.source.workload_key, flow.address, flow.port, flow.protocol): flow
@@ -32,7 +33,8 @@ def check(comparison: Comparison) -> Iterator[Harm]:
     }
     revised = {revision.ref for revision in comparison.revisions}
     for flow in in_use.values():
-        former, callers = _pods(before, flow.source), _pods(after, flow.source)
+        former = _pods(before, flow.source)
+        callers = _pods(after, flow.source)
         obstacle = _obstacle(after, callers[0], flow) if former and callers else ""
         if not obstacle or _obstacle(before, former[0], flow):
             continue

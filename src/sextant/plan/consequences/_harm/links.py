@@ -32,7 +32,8 @@ def _governing_services(state: State) -> Iterator[Harm]:
     The pods of a StatefulSet have names in DNS only below a headless Service of that name.
     """
     for obj in state.all("StatefulSet"):
-        ref, name = ObjectRef.of(obj), obj["spec"].get("serviceName")
+        ref = ObjectRef.of(obj)
+        name = obj["spec"].get("serviceName")
         if name and obj["spec"].get("replicas", 1) > 1 and state.lacks("Service", ref.namespace, name):
             yield harm("connection", ref, f"its serviceName {name} does not exist, so its pods have no names in DNS")
 
@@ -41,8 +42,11 @@ def _protocols(state: State) -> Iterator[Harm]:
     """Yield the ports of Services that their pods have only for another protocol."""
     for service in state.all("Service"):
         ports = [port for obj in selected_workloads(state, service) for port in declared_ports(template_of(obj))]
-        for port in service["spec"].get("ports") or () if ports else ():
-            target, protocol = port.get("targetPort", port["port"]), port.get("protocol", "TCP")
+        if not ports:
+            continue
+        for port in service["spec"].get("ports") or ():
+            target = port.get("targetPort", port["port"])
+            protocol = port.get("protocol", "TCP")
             offered = {one.get("protocol", "TCP") for one in ports if target in (one.get("name"), one["containerPort"])}
             if offered and protocol not in offered:
                 others = listing(sorted(offered))

@@ -47,7 +47,8 @@ def _lost(comparison: Comparison, ref: ObjectRef, old: Container, new: Container
 
     A new image may take a setting under a new name, and its files may have another layout.
     """
-    before, after = settings_of(comparison.before, old), settings_of(comparison.after, new)
+    before = settings_of(comparison.before, old)
+    after = settings_of(comparison.after, new)
     is_deferred = _keeps_running(comparison, Revision(ref, old.pod, new.pod)) and not _has_reloader(new.pod)
     gets, loses = ("will next start with", "will next start without") if is_deferred else ("now gets", "loses")
     had = [one for one, value in before.items() if value and not _INCIDENTAL.search(one.name)]

@@ -38,7 +38,8 @@ def _peers(rule: JSONObject, field: str) -> set[str]:
 
 def _sources(state: State, server: JSONObject, port: JSONObject) -> set[str]:
     """Return the peers that may connect to a Service's port."""
-    policies, number = network_policy.policies_of(state, server, "Ingress"), target_port(server, port)
+    policies = network_policy.policies_of(state, server, "Ingress")
+    number = target_port(server, port)
     if not policies or number is None:
         return {_ANYWHERE}
     rules = network_policy.rules_of(policies, "Ingress")
@@ -52,12 +53,14 @@ def _narrowed_ingress(before: State, after: State) -> Iterator[Harm]:
         old = before.find(ref)
         if not old or not backend_samples(before, old) or not backend_samples(after, service):
             continue
-        former, server = backend_samples(before, old)[0], backend_samples(after, service)[0]
+        former = backend_samples(before, old)[0]
+        server = backend_samples(after, service)[0]
         old_ports = {key: port for port in old["spec"].get("ports") or () for key in (port.get("name"), port["port"])}
         losses = []
         for port in service["spec"].get("ports") or ():
             old_port = old_ports.get(port["port"]) or old_ports.get(port.get("name"))
-            had, has = _sources(before, former, old_port) if old_port else set(), _sources(after, server, port)
+            had = _sources(before, former, old_port) if old_port else set()
+            has = _sources(after, server, port)
             if _ANYWHERE not in has and had - has:
                 peers = (
                     "clients that no NetworkPolicy lists" if has and _ANYWHERE in had else listing(sorted(had - has))
@@ -82,7 +85,8 @@ def _narrowed_egress(before: State, after: State) -> Iterator[Harm]:
     former = {workload(before, pods[0]): pods[0] for pods in before.derived(replica_groups)}
     losses = []
     for pod, *_ in after.derived(replica_groups):
-        ref, has = workload(after, pod), _destinations(after, pod)
+        ref = workload(after, pod)
+        has = _destinations(after, pod)
         lost = [
             (peer, port)
             for peer, port in sorted(_destinations(before, former[ref]) if ref in former else ())

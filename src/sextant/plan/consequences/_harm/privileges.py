@@ -16,7 +16,8 @@ def check(comparison: Comparison) -> Iterator[Harm]:
     for revision in comparison.revisions:
         if revision.old:
             losses = list(_pod_losses(revision.old["spec"], revision.new["spec"]))
-            had, has = containers(revision.old), containers(revision.new)
+            had = containers(revision.old)
+            has = containers(revision.new)
             kept = {former.name for former, _ in revision.pairs() if former}
             if len(has) < len(had):
                 losses.append(f"its pods lose the {listing(one.title for one in had if one.name not in kept)}")
@@ -28,7 +29,8 @@ def _capabilities(security: JSONObject, part: str) -> set[str]:
 
 
 def _container_losses(old: Container, new: Container, comparison: Comparison) -> Iterator[str]:
-    had, has = security_of(old), security_of(new)
+    had = security_of(old)
+    has = security_of(new)
     if had.get("privileged") and not has.get("privileged"):
         yield "is no longer privileged"
     if not has.get("privileged") and (lost := _capabilities(had, "add") - _capabilities(has, "add")):
@@ -58,7 +60,7 @@ def _pod_losses(old: JSONObject, new: JSONObject) -> Iterator[str]:
         if old.get(field) and not new.get(field):
             yield f"its pods lose their {field}"
     if _has_cluster_dns(old) and not _has_cluster_dns(new):
-        cause = "hostNetwork and " * bool(new.get("hostNetwork"))
+        cause = "hostNetwork and " if new.get("hostNetwork") else ""
         yield f"with {cause}dnsPolicy {new.get('dnsPolicy', 'ClusterFirst')}, its pods no longer resolve Services"
     had, has = ({one.get("key", "") for one in spec.get("tolerations") or ()} for spec in (old, new))
     if "" not in has and (lost := had - has - _RETIRED_KEYS):

@@ -70,7 +70,9 @@ def _still_named(comparison: Comparison, deleted: set[ObjectRef]) -> Iterator[Ha
 
 def _still_commanded(comparison: Comparison, deleted: set[ObjectRef]) -> Iterator[Harm]:
     """Report commands such as ``kubectl rollout restart deployment/NAME``."""
-    for one in comparison.workloads if deleted else ():
+    if not deleted:
+        return
+    for one in comparison.workloads:
         for container in containers(one.new):
             for place, text in scripts_of(comparison.after, container).items():
                 is_entrypoint = place == OWN_COMMAND and "kubectl" in container.image_name
@@ -104,7 +106,8 @@ def _unmounted_keys(comparison: Comparison) -> Iterator[Harm]:
 
 def _emptied_fields(comparison: Comparison) -> Iterator[Harm]:
     for ref in comparison.written:
-        old, new = comparison.before.find(ref), comparison.after.find(ref)
+        old = comparison.before.find(ref)
+        new = comparison.after.find(ref)
         if old and new and is_custom(ref.group):
             had = {path for path, value in flattened(old.get("spec"), "spec") if value}
             fields = list(flattened(new.get("spec"), "spec"))

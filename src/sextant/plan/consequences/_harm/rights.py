@@ -29,13 +29,15 @@ _LEASE = Grant("create", "coordination.k8s.io", "leases")
 
 
 def check(comparison: Comparison) -> Iterator[Harm]:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     is_written = any(ref.group == _GROUP for ref in comparison.written)
     losses = cache(partial(_account_losses, comparison))
     for one in comparison.workloads if is_written else comparison.revisions:
         if not one.old or one.ref.kind == "Job" or not _has_token(before, one.old):
             continue
-        old, new = _account(one.old), _account(one.new)
+        old = _account(one.old)
+        new = _account(one.new)
         if lost := losses(old, new):
             runs_as = f"It runs as {new}" + (f" instead of {old}." if old != new else ".")
             yield harm("rights", one.ref, f"loses the right to {_summary(lost)}", runs_as)
@@ -79,12 +81,15 @@ def _rules(state: State, bindings: Iterable[JSONObject]) -> dict[str, list[Rule]
 
 
 def _account_losses(comparison: Comparison, old: ObjectRef, new: ObjectRef) -> list[str]:
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     return list(_losses(_rules(before, rbac.all_bindings(before, old)), _rules(after, rbac.all_bindings(after, new))))
 
 
 def _losses(had: dict[str, list[Rule]], has: dict[str, list[Rule]]) -> Iterator[str]:
-    for namespace, rules in sorted(had.items()) if had != has else ():
+    if had == has:
+        return
+    for namespace, rules in sorted(had.items()):
         scope = f"in {namespace}" if namespace else "cluster-wide"
         try:
             grants = uncovered([*has.get("", ()), *has.get(namespace, ())], rules)
@@ -111,7 +116,8 @@ def _summary(losses: list[str]) -> str:
 
 def _other_subjects(comparison: Comparison) -> Iterator[Harm]:
     """Report users, groups, and the accounts that no known workload has, such as those of operators' pods."""
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     judged = {_account(pod) for pod in before.derived(next_pods).values()}
     for (kind, name), bindings in before.derived(rbac.bindings_by_subject).items():
         match name.split(":"):
@@ -129,10 +135,13 @@ def _other_subjects(comparison: Comparison) -> Iterator[Harm]:
 def _cloud_identities(comparison: Comparison) -> Iterator[Harm]:
     """Report a changed account whose cloud identity does not change with it. The cloud trusts an account by name."""
     for one in comparison.revisions:
-        old, new = _account(one.old or one.new), _account(one.new)
+        old = _account(one.old or one.new)
+        new = _account(one.new)
         had = meta.annotations(comparison.before.find(old) or {})
         has = meta.annotations(comparison.after.find(new) or {})
-        for key in _CLOUD_IDENTITIES if old != new else ():
+        if old == new:
+            continue
+        for key in _CLOUD_IDENTITIES:
             if key in had and has.get(key, had[key]) == had[key]:
                 message = f"runs as {new} instead of {old}, whose cloud identity ({key}) may trust only the old name"
                 yield harm("rights", one.ref, message)
@@ -140,7 +149,8 @@ def _cloud_identities(comparison: Comparison) -> Iterator[Harm]:
 
 def _dangling_bindings(state: State) -> Iterator[Harm]:
     for binding in (*state.all("RoleBinding"), *state.all("ClusterRoleBinding")):
-        ref, role = ObjectRef.of(binding), rbac.role_of(binding)
+        ref = ObjectRef.of(binding)
+        role = rbac.role_of(binding)
         if state.lacks(role.kind, role.namespace, role.name):
             yield harm("rights", ref, f"it grants nothing: {role} does not exist")
         subjects = [ObjectRef.named_by(subject, ref.namespace) for subject in binding.get("subjects") or ()]
@@ -150,7 +160,8 @@ def _dangling_bindings(state: State) -> Iterator[Harm]:
 
 def _ungranted_kinds(comparison: Comparison) -> Iterator[Harm]:
     """Report a new CRD that no upgraded operator of its API group has any right to."""
-    before, after = comparison.before, comparison.after
+    before = comparison.before
+    after = comparison.after
     added = [ref for ref in comparison.written if ref.kind == "CustomResourceDefinition" and not before.find(ref)]
     by_group = group(
         (api_group, (one.ref, rule))

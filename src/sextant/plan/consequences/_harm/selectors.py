@@ -62,14 +62,16 @@ def _blind_monitors(state: State) -> Iterator[Harm]:
     Only ``matchLabels`` is evaluated: expressions could only exclude more.
     """
     for monitor in (one for kind in _MONITORS for one in state.all(kind)):
-        ref, spec = ObjectRef.of(monitor), monitor.get("spec") or {}
+        ref = ObjectRef.of(monitor)
+        spec = monitor.get("spec") or {}
         try:
             msgspec.convert(spec, _MonitorSpec)
         except msgspec.ValidationError as error:  # the copy has no schema if the CRD could not be read
             yield harm("setting", ref, f"its spec is malformed: {error}")
             continue
         kind, field = _MONITORS[ref.kind]
-        scope, labels = spec.get("namespaceSelector") or {}, (spec.get("selector") or {}).get("matchLabels")
+        scope = spec.get("namespaceSelector") or {}
+        labels = (spec.get("selector") or {}).get("matchLabels")
         namespaces = [""] if scope.get("any") else scope.get("matchNames") or [ref.namespace]
         if not labels or not all(state.has_read(kind, namespace) for namespace in namespaces):
             continue
@@ -90,16 +92,19 @@ def _blind_monitors(state: State) -> Iterator[Harm]:
 def _idle_selectors(state: State) -> Iterator[Harm]:
     for kind, field in (("PodDisruptionBudget", "selector"), ("NetworkPolicy", "podSelector")):
         for obj in state.all(kind):
-            ref, labels = ObjectRef.of(obj), (obj["spec"].get(field) or {}).get("matchLabels")
+            ref = ObjectRef.of(obj)
+            labels = (obj["spec"].get(field) or {}).get("matchLabels")
             if labels and state.has_read("Pod", ref.namespace) and not _matching(state, "Pod", ref.namespace, labels):
-                message, evidence = "it no longer selects any pod", f"its selector: {label_text(labels)}"
+                message = "it no longer selects any pod"
+                evidence = f"its selector: {label_text(labels)}"
                 yield harm("connection" if kind == "NetworkPolicy" else "budget", ref, message, evidence)
 
 
 def _widened_services(before: State, after: State) -> Iterator[Harm]:
     """Report a Service that also gets the pods of another program. A canary has the same image and arguments."""
     for service in after.all("Service"):
-        ref, selected = ObjectRef.of(service), selected_workloads(after, service)
+        ref = ObjectRef.of(service)
+        selected = selected_workloads(after, service)
         old = before.find(ref)
         if not old or len(selected) < 2:
             continue

@@ -26,7 +26,10 @@ _LINE_FORMATS = (".conf", ".cfg", ".cnf", ".ini", ".toml", ".properties", ".env"
 
 
 class Setting(NamedTuple):
-    """``kind`` is "variable", "flag", or a phrase such as "config.yaml entry"."""
+    """The name of one of a container's settings.
+
+    ``kind`` is "variable", "flag", or a phrase such as "config.yaml entry".
+    """
 
     kind: str
     name: str

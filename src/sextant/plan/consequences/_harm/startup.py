@@ -32,10 +32,12 @@ def check(comparison: Comparison) -> Iterator[Harm]:
     for ref, old, new in comparison.kept_containers():
         for change in (*_image_changes(old, new), *_probe_changes(old, new), *_moved_listeners(comparison, old, new)):
             yield harm("setting", ref, f"{new.title}: {change}")
-        allowed, left = _seconds_to_start(old), _seconds_to_start(new)
+        allowed = _seconds_to_start(old)
+        left = _seconds_to_start(new)
         if 0 < left * 2 <= allowed:
             yield harm("setting", ref, f"{new.title}: its probes give it {left} s to start, instead of {allowed} s")
-        had, has = _memory_limit(old), _memory_limit(new)
+        had = _memory_limit(old)
+        has = _memory_limit(new)
         if has and (not had or has * 2 <= had):
             message = f"{new.title}: its memory limit falls from {had or 'none'} to {has}"
             yield harm("setting", ref, message, "It is killed if it uses more.")
@@ -88,16 +90,19 @@ def _doubtful_image(state: State, container: Container) -> Iterator[str]:
 def _doubtful_ports(state: State, container: Container) -> Iterator[str]:
     ports = declared_ports(container.pod)
     declared = {port["containerPort"] for port in ports}
-    for name, action in _probes(container).items() if container.spec.get("ports") else ():
-        if isinstance(number := action["port"], int) and number not in declared:
-            mentions = " ".join([*settings_of(state, container).values(), *arguments_of(container)])
-            if str(number) not in re.findall(r"\d+", mentions):
-                yield f"its {name} uses port {number}, which is neither declared nor in its settings"
+    if container.spec.get("ports"):
+        for name, action in _probes(container).items():
+            if isinstance(number := action["port"], int) and number not in declared:
+                mentions = " ".join([*settings_of(state, container).values(), *arguments_of(container)])
+                if str(number) not in re.findall(r"\d+", mentions):
+                    yield f"its {name} uses port {number}, which is neither declared nor in its settings"
     siblings = [one for one in container.pod["spec"]["containers"] if one["name"] < container.name]
     others = [port for sibling in siblings for port in sibling.get("ports") or ()]
     numbers = {(port["containerPort"], port.get("protocol")) for port in others}
     names = {port["name"] for port in others if port.get("name")}
-    for port in container.spec.get("ports") or () if not container.is_init else ():
+    if container.is_init:
+        return
+    for port in container.spec.get("ports") or ():
         if (port["containerPort"], port.get("protocol")) in numbers:
             yield f"another container of the pod also has port {port['containerPort']}"
         elif port.get("name") in names:
@@ -130,7 +135,8 @@ def _too_little_memory(state: State, container: Container) -> Iterator[str]:
 
 
 def _image_changes(old: Container, new: Container) -> Iterator[str]:
-    had, has = image_of(old), image_of(new)
+    had = image_of(old)
+    has = image_of(new)
     if not had or not has or old.image_name != new.image_name:
         return
     if version_of(old) and has.tag == "latest" and not has.digest:
@@ -151,7 +157,8 @@ def _probe_changes(old: Container, new: Container) -> Iterator[str]:
         return
 
     def request(container: Container, action: JSONObject) -> str:
-        port, path = port_number(container.pod, action["port"]), action.get("path", "").partition("?")[0]
+        port = port_number(container.pod, action["port"])
+        path = action.get("path", "").partition("?")[0]
         return f"{action.get('scheme', 'HTTP')} :{port}{path}" if port and path else ""
 
     former = {name: request(old, action) for name, action in _probes(old).items()}
@@ -176,11 +183,14 @@ def ports_of(container: Container) -> set[str]:
 
 def _moved_listeners(comparison: Comparison, old: Container, new: Container) -> Iterator[str]:
     """Report a setting and a declared port that agreed, and no longer do."""
-    before, after = settings_of(comparison.before, old), settings_of(comparison.after, new)
-    had, has = ports_of(old), ports_of(new)
+    before = settings_of(comparison.before, old)
+    after = settings_of(comparison.after, new)
+    had = ports_of(old)
+    has = ports_of(new)
     configured = {match[1] for value in after.values() if (match := LOCAL_PORT.fullmatch(value))}
     for setting in (one for one in before if one in after and LISTENING.search(one.name)):
-        was, now = LOCAL_PORT.fullmatch(before[setting]), LOCAL_PORT.fullmatch(after[setting])
+        was = LOCAL_PORT.fullmatch(before[setting])
+        now = LOCAL_PORT.fullmatch(after[setting])
         is_exposed = was[1] in has if was else has and before[setting] in ("0.0.0.0", "::")  # noqa: S104 - not bound
         if is_exposed and after[setting].startswith(("127.0.0.1", "localhost")):
             yield f"{setting} now listens on the loopback address, which probes and Services do not reach"

@@ -79,7 +79,8 @@ def is_within(path: str, folder: str) -> bool:
 
 
 def _data_changes(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
-    had, has = _data_places(comparison.before, old), _data_places(comparison.after, new)
+    had = _data_places(comparison.before, old)
+    has = _data_places(comparison.after, new)
     stored = set(filter(None, had))
     # None if either data folder is unknown. A mount may move together with the setting that names it.
     keeps_place = stored <= has if stored and has else None
@@ -112,7 +113,8 @@ def _data_folders(state: State, container: Container) -> list[str]:
     """Return the data folders that the container's settings name, or else the default of a known image."""
     settings = settings_of(state, container).items()
     named = [value for one, value in settings if _MAIN_DATA_SETTING.search(one.name) and value.startswith("/")]
-    known, image = known_image(container.image_name), image_of(container)
+    known = known_image(container.image_name)
+    image = image_of(container)
     if named or not known.format_digits:
         return list(map(normpath, named))
     if image and "bitnami" in image.path:
@@ -148,7 +150,8 @@ def _claim_changes(old: Container, new: Container, *, keeps_place: bool | None) 
 
 def _cannot_open(old: Container, new: Container) -> bool:
     """Whether a database refuses the files of another major version. Most upgrade them, but only forwards."""
-    had, has = version_of(old), version_of(new)
+    had = version_of(old)
+    has = version_of(new)
     skips_a_version = new.image_name.startswith("mongo") and has[0] > had[0] + 1
     return known_image(new.image_name) is POSTGRES or has < had or skips_a_version
 
@@ -162,7 +165,8 @@ def _program_changes(
     """
     if new.is_init:
         return
-    digits, images = known_image(new.image_name).format_digits, (image_of(old), image_of(new))
+    digits = known_image(new.image_name).format_digits
+    images = (image_of(old), image_of(new))
     if images[0] and images[1] and digits:
         if any(had != has for had, has in zip(version_of(old)[:digits], version_of(new), strict=False)):
             text = f"changes the major version of {new.image_name} from {images[0].tag} to {images[1].tag}"
@@ -170,7 +174,8 @@ def _program_changes(
         elif ("bitnami" in images[0].path) != ("bitnami" in images[1].path):
             text = f"changes from {images[0].path} to {images[1].path}, which has another layout"
             yield _Change(text, holds_data and not keeps_place)
-    had, has = security_of(old), security_of(new)
+    had = security_of(old)
+    has = security_of(new)
     is_handed_over = has.get("fsGroup") is not None and not digits  # a database insists on owning its files
     if had.get("runAsUser") != has.get("runAsUser") != 0 and not is_handed_over:
         yield _Change(f"changes runAsUser from {had.get('runAsUser', 'unset')} to {has.get('runAsUser', 'unset')}")
@@ -198,15 +203,19 @@ def _setting_changes(comparison: Comparison, old: Container, new: Container, *, 
 
 def _unstored_data(state: State, container: Container) -> Iterator[str]:
     """Find data folders that are on no volume, although the container has a claim."""
-    claims, mounts = sorted(_claims(container)), mounts_of(container)
-    for setting, value in settings_of(state, container).items() if claims and not container.is_init else ():
+    claims = sorted(_claims(container))
+    mounts = mounts_of(container)
+    if not claims or container.is_init:
+        return
+    for setting, value in settings_of(state, container).items():
         is_folder = _MAIN_DATA_SETTING.search(setting.name) and re.fullmatch(r"/[\w./-]+", value)
         if is_folder and not any(is_within(value, path) or is_within(path, value) for path in mounts):
             yield f"its data folder {value} ({setting}) is on no volume, though it mounts claim {listing(claims)}"
 
 
 def _lost_mounts(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
-    mounts, former = mounts_of(new), mounts_of(old)
+    mounts = mounts_of(new)
+    former = mounts_of(old)
     added = mounts.keys() - former.keys()
     for path, had in former.items():
         is_replaced = path in mounts or any(is_within(path, one) or is_within(one, path) for one in added)
@@ -250,7 +259,8 @@ def _unusable_mounts(_state: State, container: Container) -> Iterator[str]:
 
 def _absent_files(state: State, container: Container) -> Iterator[str]:
     """Find the settings that name a file in a mounted ConfigMap or Secret which has no such key."""
-    namespace, mounts = meta.namespace(container.pod), mounts_of(container)
+    namespace = meta.namespace(container.pod)
+    mounts = mounts_of(container)
     paths = {value: str(setting) for setting, value in settings_of(state, container).items()}
     for probe in PROBES:
         command = ((container.spec.get(probe) or {}).get("exec") or {}).get("command") or ()
@@ -262,7 +272,9 @@ def _absent_files(state: State, container: Container) -> Iterator[str]:
         obj = state.get(kind, namespace, name) if state.has_read(kind, namespace) and not mount.get("subPath") else None
         keys = [key for part in ("data", "binaryData") for key in (obj or {}).get(part) or ()]
         files = [item["path"].partition("/")[0] for item in source.get("items") or ()] or keys
-        for path in by_folder.get(normpath(mount["mountPath"]), ()) if keys else ():
+        if not keys:
+            continue
+        for path in by_folder.get(normpath(mount["mountPath"]), ()):
             if path.rpartition("/")[2] not in files and not any(is_within(other, path) for other in mounts):
                 yield f"{paths[path]} names {path}, but the {kind} mounted there has no such file"
 
@@ -275,7 +287,8 @@ def _new_credentials(comparison: Comparison) -> Iterator[Harm]:
     """Report changed passwords and keys. Placeholders show that they differ."""
     users = group((used.target, (used.key, one.ref)) for one in comparison.revisions for used in references(one.new))
     for ref, old, new in comparison.edits("Secret"):
-        had, has = old.get("data") or {}, new.get("data") or {}
+        had = old.get("data") or {}
+        has = new.get("data") or {}
         changed = [key for key in sorted(had) if had[key] and has.get(key) and had[key] != has[key]]
         keys = [key for key in changed if _is_credential(key, has)]
         readers = [user for key, user in users.get(ref, ()) if not key or key in keys]

@@ -31,7 +31,9 @@ _Doubts = Iterator[tuple[Unchecked, set[str]]]
 
 def traffic(before: State, after: State) -> Iterator[Unchecked]:
     finders: tuple[Callable[[State], _Doubts], ...] = (_routes, _connections)
-    for find in finders if after.undeclared else ():
+    if not after.undeclared:
+        return
+    for find in finders:
         if found := list(find(after)):
             former = group(find(before))
             yield from (gap for gap, selectors in found if not any(old <= selectors for old in former.get(gap, ())))
@@ -43,7 +45,9 @@ def _routes(state: State) -> _Doubts:
 
 
 def _connections(state: State) -> _Doubts:
-    for call, servers, port in state.derived(connections) if state.all("NetworkPolicy") else ():
+    if not state.all("NetworkPolicy"):
+        return
+    for call, servers, port in state.derived(connections):
         if call.is_tentative or not call.service:
             continue
         for direction, namespace in (("Egress", call.service.namespace), ("Ingress", meta.namespace(call.pod))):

@@ -36,10 +36,15 @@ _MAX_ATTEMPTS = 10
 
 
 class NodeAutoscaler:
-    """Acts only when it is asked to, which is when the rest of the copy has become quiet."""
+    """Adds nodes to the copy for pending pods.
+
+    Acts only when it is asked to, which is when the rest of the copy has become quiet.
+    """
 
     def __init__(self, fleet: Fleet, assumptions: Assumptions, mirror: Mirror) -> None:
-        self._fleet, self._assumptions, self._mirror = fleet, assumptions, mirror
+        self._fleet = fleet
+        self._assumptions = assumptions
+        self._mirror = mirror
         self._snapshot = snapshot = assumptions.snapshot
         self._given_up = {meta.uid(pod) for pod in snapshot.of(PODS) if not is_starting(pod, snapshot.taken_at)}
         self._attempts: Counter[str] = Counter()
@@ -73,7 +78,8 @@ class NodeAutoscaler:
         failures = self._assumptions.observations.no_scale_up
         failures.clear()
         for pod in sorted(pods, key=self._order):
-            ref, total = ObjectRef("Pod", pod.namespace, pod.name), self._added.total() + len(planned.claims)
+            ref = ObjectRef("Pod", pod.namespace, pod.name)
+            total = self._added.total() + len(planned.claims)
             if pod.devices:
                 if not pod.devices.refusal:
                     failures[ref] = NoScaleUp(doubt="which devices a new node would publish is not known")
@@ -112,8 +118,10 @@ class _Claim:
 class _Round:
     def __init__(self, placer: Placer, fleet: Fleet, groups: list[NodeGroup], daemon_sets: list[JSONObject]) -> None:
         self.claims: dict[str, _Claim] = {}
-        self._columns, self._profiles = placer.snapshot.columns.fork(), placer.profiles
-        self._fleet, self._groups = fleet, groups
+        self._columns = placer.snapshot.columns.fork()
+        self._profiles = placer.profiles
+        self._fleet = fleet
+        self._groups = groups
         self._daemons = [(owner, _daemon_pod(owner)) for owner in daemon_sets]
         self._failures: dict[tuple[object, ...], NoScaleUp] = {}
 
@@ -133,7 +141,9 @@ class _Round:
         equivalence = pod.namespace, pod.template or pod.uid, pod.claims
         if equivalence in self._failures:
             return self._failures[equivalence]
-        name, reasons, doubt = f"planned node {len(self.claims)}", [], ""
+        name = f"planned node {len(self.claims)}"
+        reasons = []
+        doubt = ""
         for group in self._groups:
             obstacles: set[str] = set()
             for offer in (offer for offer in group.offers(pod) if offer.sizes and not (doubt and offer.doubt)):
@@ -190,7 +200,8 @@ class _Round:
 
     def _register(self, name: str, template: NodeTemplate) -> None:
         self._remove(name)
-        node, model = self._fleet.node(template, name), self._columns.slot_of.get(meta.name(template.model))
+        node = self._fleet.node(template, name)
+        model = self._columns.slot_of.get(meta.name(template.model))
         self._columns.set_node(node, CsiState(() if model is None else self._columns.node(model).csi.limits))
         daemons = (pod for owner, pod in self._daemons if placement(owner, node)[0])
         for pod in (*daemons, *map(PodInfo.of, self._fleet.static_pods(template))):

@@ -57,7 +57,8 @@ def node_groups(snapshot: Snapshot, added: Mapping[ObjectRef, int]) -> Iterator[
     if len(unmatched) == 1 and sizes[unmatched[0]][0] == len(strays):
         members[unmatched.pop()] = strays
     for name, found in sorted(members.items()):
-        ref, (target, largest) = ObjectRef("NodeGroup", "", name), sizes[name]
+        ref = ObjectRef("NodeGroup", "", name)
+        (target, largest) = sizes[name]
         by_zone = {zone_of(meta.labels(node)): node for node in found}
         yield _Group(ref, {"nodes": largest - target - added.get(ref, 0)}, by_zone.values())
     if not sizes or any(sizes[name][0] < sizes[name][1] for name in unmatched):
@@ -69,7 +70,8 @@ def node_groups(snapshot: Snapshot, added: Mapping[ObjectRef, int]) -> Iterator[
 
 def group_sizes(status: str) -> dict[str, tuple[int, int]]:
     """Return each group's target and largest size. The status is YAML since 1.30, and was similar text before."""
-    parts, sizes = _GROUP_NAME.split(status), {}
+    parts = _GROUP_NAME.split(status)
+    sizes = {}
     for name, text in zip(parts[1::2], parts[2::2], strict=True):
         target, largest = (re.search(rf"{key}(?:=|: )(\d{{1,9}})", text) for key in ("cloudProviderTarget", "maxSize"))
         if target and largest:

@@ -40,7 +40,8 @@ class FargateProfiles(BasePlugin):
 
     def __init__(self, assumptions: Assumptions) -> None:
         self._assumptions = assumptions
-        pods, nodes = assumptions.snapshot.of(PODS), assumptions.snapshot.of(NODES)
+        pods = assumptions.snapshot.of(PODS)
+        nodes = assumptions.snapshot.of(NODES)
         self._namespaces = {meta.namespace(pod) for pod in pods if pod["spec"].get("schedulerName") == SCHEDULER}
         self._has_no_other_nodes = bool(nodes) and all(map(is_fargate, nodes))
         self._schedulers = {
@@ -69,11 +70,14 @@ class FargateScheduler(StandIn):
 
     def __init__(self, context: ControllerContext, assumptions: Assumptions, fleet: Fleet) -> None:
         super().__init__(context, assumptions)
-        self._fleet, self._recorder = fleet, context.recorder
+        self._fleet = fleet
+        self._recorder = context.recorder
         self._handled: set[str] = set()
 
     async def reconcile(self, pod: JSONObject) -> None:
-        spec, name, namespace = pod["spec"], meta.name(pod), meta.namespace(pod)
+        spec = pod["spec"]
+        name = meta.name(pod)
+        namespace = meta.namespace(pod)
         is_waiting = not (spec.get("nodeName") or spec.get("schedulingGates") or meta.deletion_timestamp(pod))
         if spec.get("schedulerName") != SCHEDULER or not is_waiting or meta.uid(pod) in self._handled:
             return

@@ -19,11 +19,17 @@ from sextant.scheduler.requests import pod_requests
 
 
 class Fleet:
-    """A node joins cordoned, so that daemon pods get their room first. ``connected`` names those with a kubelet."""
+    """Adds nodes to the copy and removes them.
+
+    A node joins cordoned, so that daemon pods get their room first. ``connected`` names those with a kubelet.
+    """
 
     def __init__(self, client: RestClient, snapshot: Snapshot, mirror: Mirror, connected: set[str]) -> None:
         self.lost_zones: set[str] = set()
-        self._client, self._snapshot, self._mirror, self._connected = client, snapshot, mirror, connected
+        self._client = client
+        self._snapshot = snapshot
+        self._mirror = mirror
+        self._connected = connected
         self._numbers = itertools.count(1)
 
     def node(self, template: NodeTemplate, name: str) -> JSONObject:

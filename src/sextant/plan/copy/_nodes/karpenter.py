@@ -62,10 +62,14 @@ def node_pools(snapshot: Snapshot, mirror: Mirror) -> list["NodePool"]:
 
 
 class NodePool:
-    """``models`` are the source's nodes. Of the copy's current ``nodes``, the pool's count against its limits."""
+    """One of Karpenter's NodePools, as a group that offers nodes.
+
+    ``models`` are the source's nodes. Of the copy's current ``nodes``, the pool's count against its limits.
+    """
 
     def __init__(self, pool: JSONObject, models: Sequence[JSONObject], nodes: Iterable[JSONObject]) -> None:
-        name, template = meta.name(pool), _spec(pool).get("template") or {}
+        name = meta.name(pool)
+        template = _spec(pool).get("template") or {}
         self.ref = ObjectRef(NODEPOOLS.kind, "", name, NODEPOOLS.group)
         self.headroom = amounts(_spec(pool).get("limits"))
         for node in (
@@ -148,7 +152,8 @@ class NodePool:
                     break
             else:
                 if _holds(required, chosen):
-                    capacity, allocatable = extras | shape.capacity, extras | shape.allocatable
+                    capacity = extras | shape.capacity
+                    allocatable = extras | shape.allocatable
                     yield NodeTemplate(_with_aliases(chosen), self._taints, capacity, allocatable, self._model)
 
 

@@ -41,7 +41,8 @@ class NodeTemplate:
 
     @classmethod
     def like(cls, node: JSONObject) -> "NodeTemplate":
-        status, taints = node.get("status") or {}, (node.get("spec") or {}).get("taints") or ()
+        status = node.get("status") or {}
+        taints = (node.get("spec") or {}).get("taints") or ()
         lasting = [taint for taint in taints if not taint["key"].startswith(_TRANSIENT_TAINTS)]
         return cls(
             meta.labels(node), lasting, amounts(status.get("capacity")), amounts(status.get("allocatable")), node
