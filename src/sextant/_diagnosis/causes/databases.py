@@ -219,7 +219,7 @@ def _unknown_database(database: _Database, wanted: str) -> tuple[str, str] | Non
 
 
 def _refused_login(failure: Failure, database: _Database) -> tuple[str, str] | None:
-    client = failure.app
+    """Return why a database refuses a login, and the next step; None if the settings do not tell."""
     server = database.app
     user_variable, created = database.setting("USER|USERNAME")
     user = named[1] if (named := failure.says(_USER)) else created
@@ -234,7 +234,14 @@ def _refused_login(failure: Failure, database: _Database) -> tuple[str, str] | N
         return (f"{cause}, and {scripts[0]}", f"{align} Or: {scripts[1]}") if scripts else (cause, align)
     if failure.says("role .* does not exist"):
         return _outdated(database, user_variable or "the default user")
-    variable, expected = database.setting("ROOT_PASSWORD" if is_root else "PASSWORD")
+    return _wrong_password(failure, database, "ROOT_PASSWORD" if is_root else "PASSWORD", align)
+
+
+def _wrong_password(failure: Failure, database: _Database, setting: str, align: str) -> tuple[str, str] | None:
+    """Compare a client's passwords with the server's ``setting``. ``align`` is the next step if they differ."""
+    client = failure.app
+    server = database.app
+    variable, expected = database.setting(setting)
     offered = _passwords(client)
     if variable in offered:  # from a shared env_file, which also has the passwords of the server's other users
         others = re.compile(f"({database.engine.prefix})_(ROOT_)?PASSWORD|.*_ROOT_.*")

@@ -34,7 +34,7 @@ from sextant._diagnosis.signatures import (
     key_line,
     with_detail,
 )
-from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.snapshot import LogTail, Snapshot, group
 from sextant._diagnosis.suspicions import absent_options, values_with_stray_characters
 from sextant._diagnosis.wording import WHOLE_LOG, closest, from_event, shorten
 from sextant.api.hostports import HOST_PORT_IN_USE, LOCAL_PORT_RELEASED
@@ -80,17 +80,24 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         yield replace(finding, affected=pods, depends_on=(*finding.depends_on, *pods))
 
 
-def _explain(snapshot: Snapshot, container: Container) -> Finding:
-    ended = container.last_exit
-    tail = log_of(snapshot, container)
-    pod = ObjectRef.of(container.pod)
-    code = ended.get("exitCode", 0)
-    lines = [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
+def _deciding_line(tail: LogTail | None, lines: list[str]) -> tuple[str, Signature | None]:
+    """Return the line that best tells why a run has ended, and the well-known error that it shows, if any."""
     line, signature = key_line(lines)
     if not signature and tail and tail.analysis and (exception := key_line([tail.analysis.exception]))[0]:
         line, signature = exception  # its stack trace may be longer than the quoted lines
     if tail and tail.complaint:
         line, signature = key_line([tail.complaint])
+    return line, signature
+
+
+def _explain(snapshot: Snapshot, container: Container) -> Finding:
+    """Return the finding for a container's last exit, with the remedy that its log suggests."""
+    ended = container.last_exit
+    tail = log_of(snapshot, container)
+    pod = ObjectRef.of(container.pod)
+    code = ended.get("exitCode", 0)
+    lines = [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
+    line, signature = _deciding_line(tail, lines)
     status = f"exit code {code}, restarts: {container.status.get('restartCount', 0)}"
     evidence = [Evidence("status", status, pod, container.name), *quote_log(tail)]
     if tail and line in tail.lines and line[:100] not in evidence[-1].text:

@@ -4,7 +4,7 @@ Claims, volumes and custom resources may stand for data, so their deletion is a 
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.known_images import known_image
@@ -30,6 +30,7 @@ _TRAEFIK_SETTINGS = ("Middleware", "MiddlewareTCP", "ServersTransport", "Traefik
 
 
 def check(transition: Transition, report: Report) -> None:
+    """Add the deleted claims, volumes and custom resources, and the contents of deleted namespaces, to the report."""
     deleted = [
         (ObjectRef.of(old), old, new)
         for old, new, _ in transition.net.values()
@@ -51,15 +52,7 @@ def check(transition: Transition, report: Report) -> None:
         elif ref.kind == "PersistentVolume" and ref.name not in claimed:
             report.problems.append(Entry("deleted", ref, "the volume is deleted", held))
         elif is_custom(ref.group) and ref not in transition.applied.followed:
-            is_hook = "helm.sh/hook" in meta.annotations(old) or HOOK in meta.annotations(old)
-            if is_hook and remaining(transition.after, ref):  # each run creates it anew
-                continue
-            goes_with_application = is_configuration(ref) and ref.namespace in removed_from
-            is_abandoned = ref in transition.applied.abandoned
-            is_unused = goes_with_application or is_abandoned or goes_with_its_users(transition, ref)
-            is_derived = (owners and ref not in transition.applied.written) or "helm.sh/hook" in meta.annotations(old)
-            entry = Entry("deleted", ref, "the custom resource is deleted", held)
-            (report.notes if is_unused or is_derived else report.problems).append(entry)
+            _report_custom_resource(transition, report, old, held, removed_from)
         elif ref.kind in _NOTABLE and not owners and ref not in transition.applied.written:
             collateral.append((ObjectRef("Namespace", "", ref.namespace), ref))
     for namespace, contents in group(collateral).items():
@@ -67,6 +60,26 @@ def check(transition: Transition, report: Report) -> None:
             contents.sort(key=lambda ref: (_NOTABLE.index(ref.kind), ref))
             report.notes.append(Entry("deleted", namespace, f"is deleted with {listing(contents)}"))
     report.problems += _collected(transition)
+
+
+def _report_custom_resource(
+    transition: Transition, report: Report, old: JSONObject, held: tuple[str, ...], removed_from: Collection[str]
+) -> None:
+    """Report a deleted custom resource: as a problem, or as a note if it is unused or was made by something else.
+
+    ``removed_from`` are the namespaces in which the change deletes a workload.
+    """
+    ref = ObjectRef.of(old)
+    owners = old["metadata"].get("ownerReferences")
+    is_hook = "helm.sh/hook" in meta.annotations(old) or HOOK in meta.annotations(old)
+    if is_hook and remaining(transition.after, ref):  # each run creates it anew
+        return
+    goes_with_application = is_configuration(ref) and ref.namespace in removed_from
+    is_abandoned = ref in transition.applied.abandoned
+    is_unused = goes_with_application or is_abandoned or goes_with_its_users(transition, ref)
+    is_derived = (owners and ref not in transition.applied.written) or "helm.sh/hook" in meta.annotations(old)
+    entry = Entry("deleted", ref, "the custom resource is deleted", held)
+    (report.notes if is_unused or is_derived else report.problems).append(entry)
 
 
 def _collected(transition: Transition) -> Iterator[Entry]:

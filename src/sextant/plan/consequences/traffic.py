@@ -34,9 +34,21 @@ def check(transition: Transition, report: Report, undecided: set[ObjectRef]) -> 
 
     ``undecided`` are the workloads whose pods may well run in the source cluster, although they do not here.
     """
+    producers = Producers(transition)
+    doubted = _check_endpoints(transition, report, producers, undecided)
+    report.problems += dict.fromkeys(_dead_routes(transition, doubted))
+    _check_references(transition, report, producers, doubted)
+    _check_apis(transition, report, producers)
+    for finding, is_new in transition.findings(detached_routes):
+        (report.problems if is_new else report.existing).append(Entry("route", finding.object, finding.cause))
+
+
+def _check_endpoints(
+    transition: Transition, report: Report, producers: Producers, undecided: set[ObjectRef]
+) -> set[ObjectRef]:
+    """Report the Services without ready endpoints. Return those that may have some in the source cluster."""
     before = transition.before
     after = transition.after
-    producers = Producers(transition)
     doubted: set[ObjectRef] = set()
     for service in after.all("Service"):
         ref = ObjectRef.of(service)
@@ -55,11 +67,7 @@ def check(transition: Transition, report: Report, undecided: set[ObjectRef]) -> 
         entry = Entry("endpoints", ref, message, (doubt,) if doubt else ())
         if lost or not old:
             (report.problems if lost and not doubt else report.notes).append(entry)
-    report.problems += dict.fromkeys(_dead_routes(transition, doubted))
-    _check_references(transition, report, producers, doubted)
-    _check_apis(transition, report, producers)
-    for finding, is_new in transition.findings(detached_routes):
-        (report.problems if is_new else report.existing).append(Entry("route", finding.object, finding.cause))
+    return doubted
 
 
 def _ports(service: JSONObject) -> list[JSONObject]:

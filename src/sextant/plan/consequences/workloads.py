@@ -56,7 +56,7 @@ def check(transition: Transition, report: Report) -> set[ObjectRef]:
     found = _causes(after)
     producers = Producers(transition)
     undecided = set(_check_lost_pods(transition, report))
-    reported = set()
+    reported: set[tuple[ObjectRef, ObjectRef]] = set()
     for ref, findings in found.items():
         is_no_worse = ref in known and _shortfall(after, ref) <= _shortfall(before, ref)
         for key, finding in findings.items():
@@ -68,26 +68,51 @@ def check(transition: Transition, report: Report) -> set[ObjectRef]:
             claims = _CLAIM.findall(finding.cause)
             reported.update((ref, ObjectRef("PersistentVolumeClaim", ref.namespace, name)) for name in claims)
             reported.update((ref, target) for target in _devices.missing_objects(transition, finding))
-            gated = "" if finding.severity == "error" else _GATED
-            autoscaling = _stand_ins.no_scale_up(transition, finding)
-            if autoscaling.doubt and finding.code is Code.UNSCHEDULABLE:
-                undecided.add(ref)
-                report.notes.append(Entry("pods", ref, finding.cause, ("A node autoscaler may add a node for it.",)))
-                report.not_checked.append(Unchecked(_gaps.NODE_AUTOSCALING, autoscaling.doubt, ref))
-            elif doubt := _devices.doubt(transition, finding):
-                report.notes.append(Entry("pods", ref, finding.cause))
-                report.not_checked.append(Unchecked("devices", doubt, ref))
-                undecided.add(ref)
-            elif doubt := producers.of(finding.object) or producers.by_rights(finding.object) or gated:
-                undecided.add(ref)
-                report.notes.append(Entry("pods", ref, finding.cause, (doubt,)))
-            else:
-                details = (*_circumstances(transition, ref), *autoscaling.reasons, _advice(transition, ref, finding))
-                report.problems.append(Entry("pods", ref, finding.cause, tuple(filter(None, details))))
+            _report_failure(transition, report, ref, finding, producers, undecided)
     for ref in sorted(known.keys() - found.keys()):
         if remaining(after, ref) and ref in transition.turnovers and transition.turnovers[ref].created:
             report.assumptions.append(f"{ref} in {ref.namespace} was failing; its new containers are taken to work")
-    for ref, target, cause in set(_missing(after)) - set(_missing(before)):
+    _report_next_starts(transition, report, reported, producers, undecided)
+    _stand_ins.check(transition, report)
+    return undecided
+
+
+def _report_failure(
+    transition: Transition,
+    report: Report,
+    ref: ObjectRef,
+    finding: Finding,
+    producers: Producers,
+    undecided: set[ObjectRef],
+) -> None:
+    """Report a workload's new failure: as a problem, or as a note if something that was not run may cure it."""
+    gated = "" if finding.severity == "error" else _GATED
+    autoscaling = _stand_ins.no_scale_up(transition, finding)
+    if autoscaling.doubt and finding.code is Code.UNSCHEDULABLE:
+        undecided.add(ref)
+        report.notes.append(Entry("pods", ref, finding.cause, ("A node autoscaler may add a node for it.",)))
+        report.not_checked.append(Unchecked(_gaps.NODE_AUTOSCALING, autoscaling.doubt, ref))
+    elif doubt := _devices.doubt(transition, finding):
+        report.notes.append(Entry("pods", ref, finding.cause))
+        report.not_checked.append(Unchecked("devices", doubt, ref))
+        undecided.add(ref)
+    elif doubt := producers.of(finding.object) or producers.by_rights(finding.object) or gated:
+        undecided.add(ref)
+        report.notes.append(Entry("pods", ref, finding.cause, (doubt,)))
+    else:
+        details = (*_circumstances(transition, ref), *autoscaling.reasons, _advice(transition, ref, finding))
+        report.problems.append(Entry("pods", ref, finding.cause, tuple(filter(None, details))))
+
+
+def _report_next_starts(
+    transition: Transition,
+    report: Report,
+    reported: set[tuple[ObjectRef, ObjectRef]],
+    producers: Producers,
+    undecided: set[ObjectRef],
+) -> None:
+    """Report the workloads whose next pod would newly lack an object, unless that pair is ``reported`` already."""
+    for ref, target, cause in set(_missing(transition.after)) - set(_missing(transition.before)):
         if (ref, target) not in reported:
             declared = producers.of(target)
             doubt = declared or producers.by_rights(target)
@@ -95,8 +120,6 @@ def check(transition: Transition, report: Report) -> set[ObjectRef]:
                 undecided.add(ref)
             entry = Entry("pods", ref, f"its next pod cannot start: {cause}", (doubt,) if doubt else ())
             (report.notes if doubt else report.problems).append(entry)
-    _stand_ins.check(transition, report)
-    return undecided
 
 
 def _causes(state: State) -> Causes:

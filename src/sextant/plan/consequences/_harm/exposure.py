@@ -55,7 +55,8 @@ def _prefix(route: Route) -> str:
     return re.split(r"\.?[(*?]", route.path)[0].rstrip("/")
 
 
-def _lost_routes(comparison: Comparison) -> Iterator[Harm]:
+def _lost_addresses(comparison: Comparison) -> list[tuple[ObjectRef, str]]:
+    """Return each host, or host and path, that no route serves any more, with the object that served it."""
     before = comparison.before
     after = comparison.after
     served = {(host, _prefix(one), one.is_exact) for one in after.derived(routes) for host in one.hosts or ("*",)}
@@ -73,6 +74,14 @@ def _lost_routes(comparison: Comparison) -> Iterator[Harm]:
             names = host_patterns(host) | ({"*"} if route.service in inheriting else set())
             if served.isdisjoint((name, *path) for name in names for path in covering):
                 lost.append((ObjectRef.of(route.owner), host + (route.path if host in hosts or host == "*" else "")))
+    return lost
+
+
+def _lost_routes(comparison: Comparison) -> Iterator[Harm]:
+    """Yield a harm for each object whose addresses are no longer served. It is certain if a workload names one."""
+    before = comparison.before
+    after = comparison.after
+    lost = _lost_addresses(comparison)
     callers = group((call.host, call) for call in after.derived(calls) if not call.is_tentative)
     servers = group((ObjectRef.of(route.owner), route.service) for route in before.derived(routes))
     for ref, addresses in group(lost).items():
