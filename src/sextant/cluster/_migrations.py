@@ -46,14 +46,15 @@ def _hold_earlier_folders(layout: Layout) -> None:
 
 def _mark_default_files(layout: Layout) -> None:
     """Mark the unedited configuration files of the first releases, so that they follow today's defaults."""
-    for path in (layout.root / "telemetry.yaml", layout.root / "metrics.yaml"):
+    for name in ("telemetry.yaml", "metrics.yaml", "metrics/cluster-alerts.yaml"):
+        path = layout.root / name
         try:
             text = path.read_bytes().decode(errors="replace")
         except OSError:  # it is absent, or its system says why it cannot be read
             continue
-        if digest_of(text, layout.root) in _UNMARKED_DEFAULTS:
+        if digest_of(text, path.parent) in _UNMARKED_DEFAULTS:
             with _tolerating_full_disk(path):
-                write_atomic(path, marked(text, layout.root).encode(), mode=0o600)
+                write_atomic(path, marked(text, path.parent).encode(), mode=0o600)
 
 
 def _save_host_paths(layout: Layout) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from sextant.cli.main import cli
+from sextant.cluster._migrations import migrate_data_directory
 from sextant.cluster.alertmanager.runner import why_ended
 from sextant.cluster.confinement.profile import profile_of
 from sextant.cluster.defaults.config_files import ALERTS_FILE, metrics_configuration
@@ -73,6 +74,7 @@ def test_the_rules_of_an_earlier_release_are_replaced_unless_they_were_edited(la
     edits = [text.replace("for: 5m", "for: 6m") for text in (earlier, current)]
     for before, after in ((earlier, current), *zip(edits, edits, strict=True)):
         rules.write_text(before)
+        migrate_data_directory(layout)
         metrics_configuration(layout)
         assert rules.read_text() == after
 
