@@ -361,7 +361,7 @@ def test_both_forms_mount_the_volume_of_a_docker_client(compose, is_external):
     assert f"{name} of a Docker client" in compose("up -d", code=1).err
     assert f"{name} of a Docker client" in compose("--yes up -d").err
     compose("exec db touch /v/container")
-    assert f"{name} of a Docker client" in compose.dev("--once", code=1).err
+    assert f"{name} of a Docker client" in compose.dev("--once", code=2).err
     compose.dev("--once --yes")
     compose("exec db touch /v/workload")
     with pytest.raises(EngineError, match="volume is in use"):
@@ -448,9 +448,9 @@ def test_projects_that_start_at_once_report_the_ports_that_reach_them(compose, t
     for project in projects:
         script = f"echo {project.name} >/tmp/index.html; exec httpd -f -h /tmp"
         project.define(**{f"web-{project.name}": service(script, ports=["5096:80"])})
-        project("create")
+        project("--any-port create")
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda project: project("up -d"), projects))
+        list(pool.map(lambda project: project("--any-port up -d"), projects))
     ports = [int(project(f"port web-{project.name} 80").out.rpartition(":")[2]) for project in projects]
     assert sorted(ports) == [5096, 25096]
     until(lambda: list(map(compose.ask, ports)) == [project.name for project in projects], 60)
@@ -468,11 +468,11 @@ def test_a_container_that_mounts_another_volume_is_replaced(compose):
     engine, name = engine_of(compose), f"{compose.name}_data"
     engine.post("/volumes/create", body={"Name": name})
     compose.define(top={"volumes": {"data": {}}}, db=service(volumes=["data:/v"]))
-    compose("up -d")
+    compose("--yes up -d")
     namespace = objects(compose, "services")[0]["metadata"]["namespace"]
     extension = {"Namespace": namespace, "Project": compose.name, "Claim": f"{compose.name}-data"}
     engine.post("/volumes/create", body={"Name": f"{name}2", "Sextant": extension})
-    assert ["Recreated" in compose("up -d").err for _ in range(2)] == [True, False]
+    assert ["Recreated" in compose("--yes up -d").err for _ in range(2)] == [True, False]
     engine.delete(f"/volumes/{name}")
 
 

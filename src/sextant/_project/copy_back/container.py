@@ -126,9 +126,6 @@ class ContainerFiles:
         if versions:
             await self._run(_APPEND, version_list, data=os.fsencode("\n".join(lines) + "\n"))
 
-    async def real_path(self) -> str:
-        return os.fsdecode(await self._run("pwd -P")).removesuffix("\n")
-
     async def mark_start(self) -> None:
         """Count the files as the image's, in a container whose program is not the supervisor."""
         await self._run(_MARK_START)
