@@ -186,15 +186,13 @@ def test_a_start_is_awaited_for_as_long_as_it_works(tmp_path, monkeypatch):
         watch.note_wait("the API server does not answer")
 
 
-async def test_up_waits_for_the_nodes_listeners_only_if_the_supervisor_runs_them(layout, monkeypatch):
+async def test_up_waits_for_the_nodes_listeners(layout, monkeypatch):
     for check in ("check_cluster", "check_service_network"):
         monkeypatch.setattr(waiting, check, healthy)
     settings = ClusterSettings(without=tuple(set(OTHERS) - {"node"}))
     watch = waiting._Watch(layout, settings, lambda: None, waiting.Progress())
-    of_earlier_release = [ProcessState(name, Phase.READY) for name in ("control-plane", "node", "metrics")]
-    save_states(layout.parts_file, of_earlier_release)
-    await watch.check(0.0)
-    save_states(layout.parts_file, [*of_earlier_release, ProcessState("node-listeners", Phase.STARTING)])
+    others = [ProcessState(name, Phase.READY) for name in ("control-plane", "node", "metrics")]
+    save_states(layout.parts_file, [*others, ProcessState("node-listeners", Phase.STARTING)])
     with pytest.raises(readiness.NotReadyError, match="node-listeners is starting"):
         await watch.check(0.0)
 

@@ -19,7 +19,7 @@ from sextant.cluster.upgrade import _worker
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
-FIRST, OLD, NEW = (Build(name, "1", sys.executable) for name in ("first", "old", "new"))
+FIRST, OLD, NEW = (Build(name, "9.1", sys.executable) for name in ("first", "old", "new"))
 PLAN = Plan(OLD, NEW, "new", earlier=FIRST)
 
 
@@ -119,7 +119,7 @@ def test_without_a_copy_the_new_build_stays_and_status_says_why(tmp_path):
     _upgrade_journal.begin(machine.layout, Plan(Build(), NEW, "new"))
     _worker.carry_out(machine.layout, machine)
     assert machine.running == NEW
-    assert upgrade_notice(machine.layout) == "the change to 1 (build new) has failed: not ready"
+    assert upgrade_notice(machine.layout) == "the change to 9.1 (build new) has failed: not ready"
 
 
 def test_a_forced_restart_keeps_the_way_back_and_a_rollback_uses_it_up():
