@@ -18,7 +18,7 @@ from bench._conditions import Host, measured_commit
 from bench._pages import published
 from bench._recorder import Recorder, run_all
 from bench._results import RESULTS
-from sextant.foundation.native import code_form
+from sextant._shared.foundation.native import code_form
 
 
 def groups(wanted: list[str]) -> dict[str, list[Scenario]]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from bench import CHECKOUT, Result
 from bench._conditions import Load, Machine
-from sextant.foundation.files import write_atomic
+from sextant._shared.foundation.files.atomic import write_atomic
 
 RESULTS = CHECKOUT / "bench" / "results.json"
 FORMAT = 1

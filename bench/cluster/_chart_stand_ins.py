@@ -8,10 +8,10 @@ import itertools
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.yamlio import load_all
-from sextant.node.lifecycle.handlers import port_number
-from sextant.node.lifecycle.prober import KINDS as PROBES
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.formats.yamlio import load_all
+from sextant._systems.kubernetes.node.lifecycle.handlers import port_number
+from sextant._systems.kubernetes.node.lifecycle.prober import KINDS as PROBES
 
 IMAGE = "sextant.local/hello:1"
 NOBODY = 65534

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from bench import Peer, Result, Scenario
 from bench._machine import scratch
-from sextant.cluster._capture.ledger import QUIET_SECONDS
-from sextant.foundation.trees import tree_usage
+from sextant._cluster.capture.ledger import QUIET_SECONDS
+from sextant._shared.foundation.files.trees import tree_usage
 from tests.support import written_databases as databases
 from tests.support.clusters import Cluster, network_namespace
 

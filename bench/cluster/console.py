@@ -16,14 +16,14 @@ from playwright.async_api import Page, async_playwright
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
-from bench.control_plane.scale import SCALE, sextant
-from sextant.client import resources as r
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.client.rest import RestClient
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import load_states
-from sextant.testing.ports import free_port
+from bench.kubernetes.scale import SCALE, sextant
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.process_status import load_states
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.rest import RestClient
+from sextant._tools.testkit.ports import free_port
 
 PODS = max(300, int(5_000 * SCALE))
 ROUNDS, CLIENTS = 7, 8

@@ -17,10 +17,10 @@ from pathlib import Path
 from bench import CHECKOUT, Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench.cluster.idle import Processes
-from bench.control_plane.scale import SCALE
-from sextant.api._flows import PATH
-from sextant.cluster.layout import Layout
-from sextant.foundation.netns import run_inside
+from bench.kubernetes.scale import SCALE
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.linux.netns import run_inside
+from sextant._shared.kube.kinds.flows import PATH
 from tests.support.clusters import IMAGE, Cluster, Kubectl, network_namespace
 
 PODS = max(2, int(45 * SCALE))

@@ -16,15 +16,15 @@ from pathlib import Path
 from bench import CHECKOUT, Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench.cluster.startup import ORIGINALS, originals
-from bench.control_plane.scale import SCALE, SETTLING_SECONDS, sextant
-from sextant.client import resources as r
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.client.rest import RestClient
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
-from sextant.node.cleanup.localstorage import disk_usage
-from sextant.testing.kube_apiserver import started
+from bench.kubernetes.scale import SCALE, SETTLING_SECONDS, sextant
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.rest import RestClient
+from sextant._systems.kubernetes.node.cleanup.localstorage import disk_usage
+from sextant._tools.testkit.kube_apiserver import started
 
 PODS, AT_ONCE = max(10, int(2_000 * SCALE)), 10
 ROUNDS = 4

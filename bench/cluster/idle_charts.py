@@ -19,14 +19,14 @@ from bench import CHECKOUT, Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench.cluster._chart_stand_ins import objects_of, scale_up
 from bench.cluster.idle import Processes
-from bench.control_plane.scale import SCALE, sextant
-from bench.metrics._servers import PEERS
-from sextant.client.discovery import Discovery
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import PODS
-from sextant.cluster.layout import Layout
-from sextant.foundation.jsonio import JSONObject
+from bench.kubernetes.scale import SCALE, sextant
+from bench.prometheus._servers import PEERS
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import PODS
 
 POD_COUNT = 45
 START_SECONDS, SETTLING_SECONDS, IDLE_SECONDS = 600.0, 30.0, 120.0

@@ -17,8 +17,8 @@ import sextant
 from bench import CHECKOUT, NotRecordedError, Peer, Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench.tools.plan import fill, measured
-from sextant.foundation.native import code_form
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.native import code_form
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.wheels import copy_build_inputs
 
 ROUNDS = 3

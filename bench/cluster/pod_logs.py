@@ -12,14 +12,14 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench.cluster._flash_wear import wear
-from sextant.telemetry.exporters.explorer import log_queries
-from sextant.telemetry.exporters.explorer.output_store import OutputStore
-from sextant.telemetry.exporters.explorer.search import Search
-from sextant.telemetry.exporters.explorer.store import Store
-from sextant.telemetry.receivers.pod_logs.resources import resource_of
-from sextant.telemetry.receivers.pod_logs.streams import Run, Stream
-from sextant.telemetry.receivers.stanza.records import log_records
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._systems.collector.exporters.explorer import log_queries
+from sextant._systems.collector.exporters.explorer.output_store import OutputStore
+from sextant._systems.collector.exporters.explorer.search import Search
+from sextant._systems.collector.exporters.explorer.store import Store
+from sextant._systems.collector.receivers.pod_logs.resources import resource_of
+from sextant._systems.collector.receivers.pod_logs.streams import Run, Stream
+from sextant._systems.collector.receivers.stanza.records import log_records
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 LINES = 1_000_000
 RATE, SECONDS, PODS = 2000, 20, 20

@@ -16,11 +16,11 @@ from statistics import median
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._peers import program
-from bench.control_plane.scale import SCALE, sextant
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.cluster.systems import SYSTEMS
-from sextant.testing.kube_apiserver import Commands, started
+from bench.kubernetes.scale import SCALE, sextant
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.process_status import Phase, load_states
+from sextant._cluster.systems import SYSTEMS
+from sextant._tools.testkit.kube_apiserver import Commands, started
 
 STARTS, GETS, PODS = max(1, int(5 * SCALE)), max(3, int(30 * SCALE)), 20
 ORIGINALS = tuple(program(name, name) for name in ("kube-apiserver", "etcd"))

@@ -16,8 +16,8 @@ from typing import Any
 import numpy as np
 
 from bench import CHECKOUT
-from sextant.addons.inference.tensors import Tensor
-from sextant.foundation.extras import import_extra
+from sextant._cluster.addons.inference.tensors import Tensor
+from sextant._shared.foundation.extras import import_extra
 
 SIDE = 224
 MINILM = "Xenova/all-MiniLM-L6-v2"

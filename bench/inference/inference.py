@@ -25,16 +25,16 @@ from bench import CHECKOUT, Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench._peers import library
 from bench.inference._models import MINILM, SIDE, download, mobilenet, pictures, sentences
-from sextant.addons.inference.messages import message
-from sextant.addons.inference.protocol.grpc import SERVICE
-from sextant.addons.inference.protocol.http import JSON_LENGTH
-from sextant.addons.inference.session import load_library
-from sextant.addons.inference.tensors import Tensor, TensorType
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.addons.inference.messages import message
+from sextant._cluster.addons.inference.protocol.grpc import SERVICE
+from sextant._cluster.addons.inference.protocol.http import JSON_LENGTH
+from sextant._cluster.addons.inference.session import load_library
+from sextant._cluster.addons.inference.tensors import Tensor, TensorType
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.testkit.ports import free_port
 
 CLIENTS, BATCH, ROUNDS = 32, 8, 3
 ROUND_SECONDS = 0.6

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from bench.collector.telemetry import sink_at
 from bench.matrix import _otlp
 from bench.matrix import _outputs as outputs
 from bench.matrix._components import CONNECTORS, PROCESSORS, Use, routing_table
@@ -18,18 +19,17 @@ from bench.matrix._otlp import CONTENT_TYPES, METRIC_INPUTS, METRIC_TYPES, signa
 from bench.matrix._remote_write import VERSIONS
 from bench.matrix._runner import Group, Measure, Outcome, settled, sized, timed
 from bench.matrix._servers import Pair, Sink, ask, collectors, free_address, sinks
-from bench.telemetry.telemetry import sink_at
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.registry import Registry
-from sextant.telemetry.catalog import Catalog
-from sextant.telemetry.component import CONNECTOR, PROCESSOR
-from sextant.telemetry.exporters.otlp.exporter import METHODS
-from sextant.telemetry.pdata.shallow import count_items
-from sextant.telemetry.pdata.signal import Signal
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.http.client import HttpClient
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.catalog import Catalog
+from sextant._systems.collector.component import CONNECTOR, PROCESSOR
+from sextant._systems.collector.exporters.otlp.exporter import METHODS
+from sextant._systems.collector.pdata.shallow import count_items
+from sextant._systems.collector.pdata.signal import Signal
+from sextant._tools.testkit.ports import free_port
 
 _WARM_UP = 2
 _NO_QUEUE = {"sending_queue": {"enabled": False}, "timeout": "120s"}

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from bench.collector._pipelines import PIPELINES
 from bench.matrix._otlp import METRIC_TYPES
-from bench.telemetry._pipelines import PIPELINES
 
 
 @dataclass(frozen=True, slots=True)

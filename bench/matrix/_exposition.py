@@ -8,8 +8,8 @@ from typing import Any
 from bench.matrix import _samples as samples
 from bench.matrix._remote_write import encode_labels
 from bench.matrix._samples import BOUNDS, QUANTILES, SAMPLED_ROUTE, START, TRACKS, Shape, field
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.wire.proto.codec import length_delimited
+from sextant._shared.promlib.textparse.protobuf import MESSAGES
+from sextant._shared.wire.proto.codec import length_delimited
 
 PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
 _TYPES = {"counter": 0, "gauge": 1, "summary": 2, "histogram": 4}

@@ -8,13 +8,13 @@ from typing import Any
 import orjson
 from opentelemetry.proto.metrics.v1 import metrics_pb2
 
+from bench.collector import _pipelines
+from bench.collector._pipelines import ITEMS, UNNUMBERED, Pipeline
 from bench.matrix import _samples as samples
 from bench.matrix._samples import SHAPES, START, TRACKS, Shape, field
-from bench.telemetry import _pipelines
-from bench.telemetry._pipelines import ITEMS, UNNUMBERED, Pipeline
-from sextant.telemetry.pdata.otlp_json import to_json
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.pdata.signal import Signal
+from sextant._systems.collector.pdata.otlp_json import to_json
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._systems.collector.pdata.signal import Signal
 
 CONTENT_TYPES = {"proto": "application/x-protobuf", "json": "application/json"}
 METRIC_INPUTS = {

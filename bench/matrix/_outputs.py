@@ -18,14 +18,14 @@ import orjson
 from google.protobuf import json_format
 from google.protobuf.message import Message
 
-from sextant.metrics.remote.chunked import frames
-from sextant.metrics.remote.compression import unpack
-from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
-from sextant.prometheus.prompb import V1, V2
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.pdata.signal import Signal
-from sextant.wire.proto.codec import read_varint
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._shared.promlib.textparse.protobuf import MESSAGES
+from sextant._shared.wire.proto.codec import read_varint
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._systems.collector.pdata.signal import Signal
+from sextant._systems.prometheus.remote.chunked import frames
+from sextant._systems.prometheus.remote.compression import unpack
+from sextant._systems.prometheus.tsdb.prometheus.chunks import decode_chunks
 
 Output = dict[str, list[Any]]
 """The samples of each series, or the items with the same identity."""

@@ -14,7 +14,7 @@ from bench.matrix._outputs import difference, of_query
 from bench.matrix._runner import Group, Measure, Outcome, timed
 from bench.matrix._servers import Pair, api, ask
 from bench.matrix._stored import loaded_servers, window
-from sextant.metrics.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
+from sextant._systems.prometheus.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
 
 METRICS = ("floats", "histograms", "both")
 OPERATORS = {

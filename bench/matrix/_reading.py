@@ -12,8 +12,8 @@ from bench.matrix._exposition import PROTOBUF
 from bench.matrix._runner import Group, Measure, Outcome, timed
 from bench.matrix._servers import Pair, ask
 from bench.matrix._stored import END, loaded_servers, window
-from sextant.metrics.remote.compression import pack
-from sextant.prometheus.prompb import V1
+from sextant._shared.promlib.prompb import V1
+from sextant._systems.prometheus.remote.compression import pack
 
 READ_FORMS = {0: ("samples", outputs.of_read_samples), 1: ("chunks", outputs.of_read_chunks)}
 """Remote read's response types, by number."""

@@ -7,9 +7,9 @@ from typing import Any
 
 from bench.matrix import _samples as samples
 from bench.matrix._samples import START, TRACKS, Shape, field
-from sextant.metrics.remote.compression import pack
-from sextant.prometheus.prompb import V1, V2
-from sextant.wire.proto.codec import encode_varint
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._shared.wire.proto.codec import encode_varint
+from sextant._systems.prometheus.remote.compression import pack
 
 VERSIONS = {"1.0": "prometheus.WriteRequest", "2.0": "io.prometheus.write.v2.Request"}
 _CUSTOM_BUCKETS = -53

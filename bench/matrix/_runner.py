@@ -15,7 +15,7 @@ from typing import Any
 from bench import Result
 from bench._machine import CLOCK
 from bench.matrix._report import matches
-from bench.metrics._servers import SCALE, Processes, Server, scaled
+from bench.prometheus._servers import SCALE, Processes, Server, scaled
 
 IS_SMOKE = os.environ.get("SEXTANT_BENCH_SMOKE") == "1"
 ENOUGH_SECONDS = 0.0 if IS_SMOKE else 0.2

@@ -9,7 +9,7 @@ import math
 from dataclasses import dataclass
 
 from bench._machine import CLOCK
-from sextant.wire.proto.codec import length_delimited
+from sextant._shared.wire.proto.codec import length_delimited
 
 TRACKS = 101
 METRICS = 10

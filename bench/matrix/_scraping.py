@@ -18,10 +18,10 @@ from bench.matrix._remote_write import VERSIONS
 from bench.matrix._runner import ENOUGH_SECONDS, IS_SMOKE, Cost, Group, Outcome, settled, sized
 from bench.matrix._samples import SAMPLED_ROUTE, SHAPES, START, Shape
 from bench.matrix._servers import Pair, Sink, api, ask, collectors, metrics_servers, sinks
-from bench.metrics._servers import SCALE, Server, listening
-from sextant.foundation.jsonio import JSONObject
-from sextant.telemetry.pdata.signal import Signal
-from sextant.wire.http.messages import Request, Response
+from bench.prometheus._servers import SCALE, Server, listening
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.wire.http.messages import Request, Response
+from sextant._systems.collector.pdata.signal import Signal
 
 
 class Format(NamedTuple):

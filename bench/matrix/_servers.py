@@ -12,13 +12,13 @@ import orjson
 from isal import isal_zlib
 
 from bench._machine import CLOCK, scratch
+from bench.collector._logs import PEER as OTELCOL
 from bench.matrix._remote_write import VERSIONS
-from bench.metrics._servers import OURS, PROMETHEUS, Server, listening, server_arguments
-from bench.telemetry._logs import PEER as OTELCOL
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Request, Response, TransportError
+from bench.prometheus._servers import OURS, PROMETHEUS, Server, listening, server_arguments
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Request, Response, TransportError
+from sextant._tools.testkit.ports import free_port
 
 Pair = Sequence[Server]
 _COLLECTORS = ((sys.executable, "-m", "sextant", "run", "otelcol"), (OTELCOL or "otelcol",))

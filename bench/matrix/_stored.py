@@ -15,9 +15,9 @@ from bench.matrix._remote_write import encode_labels, headers, sample
 from bench.matrix._runner import IS_SMOKE, settled, sized
 from bench.matrix._samples import BOUNDS, SHAPES, START, field
 from bench.matrix._servers import Pair, ask, metrics_servers
-from sextant.metrics.remote.compression import pack
-from sextant.metrics.tsdb.storage import MAINTENANCE_SECONDS
-from sextant.prometheus.prompb import V1
+from sextant._shared.promlib.prompb import V1
+from sextant._systems.prometheus.remote.compression import pack
+from sextant._systems.prometheus.tsdb.storage import MAINTENANCE_SECONDS
 
 INTERVAL, SCRAPES = 15, 140
 END = START + INTERVAL * SCRAPES

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from bench import Result, Scenario
+from bench.collector._logs import BESIDE as OTELCOL
 from bench.matrix import _collector, _ingestion, _promql, _reading, _scraping
 from bench.matrix._control_plane import access, admission, controllers, kinds, requests, selecting, servers, store
 from bench.matrix._report import TITLES, summary
 from bench.matrix._runner import IS_SMOKE, Group, run_groups, selected
-from bench.metrics._servers import BESIDE as PROMETHEUS
-from bench.telemetry._logs import BESIDE as OTELCOL
+from bench.prometheus._servers import BESIDE as PROMETHEUS
 
 _PARTS = {
     "metrics": (_ingestion.groups, _scraping.server_groups, _reading.groups),

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sextant.foundation.jsonio import JSONObject
-from sextant.mesh.model.push_context import SERVICE_NAME
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._systems.mesh.model.push_context import SERVICE_NAME
 
 NAMESPACES = 10
 TARGET_PORTS = 20

@@ -21,15 +21,15 @@ import uvloop
 from google.protobuf.struct_pb2 import Struct, Value
 
 from bench.mesh._objects import Pod
-from sextant.mesh.generate.readiness import READINESS_LAYER
-from sextant.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
-from sextant.mesh.xds.messages import SCHEMA
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, RUNTIME, SECRET
-from sextant.wire.grpc.framing import frame
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.http.tls_transport import SocketTLSTransport, handshake
-from sextant.wire.limits import raise_open_files
-from sextant.wire.proto.codec import Schema
+from sextant._shared.wire.grpc.framing import frame
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.http.tls_transport import SocketTLSTransport, handshake
+from sextant._shared.wire.limits import raise_open_files
+from sextant._shared.wire.proto.codec import Schema
+from sextant._systems.mesh.generate.readiness import READINESS_LAYER
+from sextant._systems.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
+from sextant._systems.mesh.xds.messages import SCHEMA
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, RUNTIME, SECRET
 
 DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
 FRAME_BYTES = 16384

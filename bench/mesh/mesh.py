@@ -21,16 +21,16 @@ from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
 from bench._peers import program
 from bench.mesh._objects import NAMESPACES, STRICT, Pod, objects_of
-from bench.metrics._servers import find_program
-from sextant.foundation.files import write_atomic
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.config import Config
-from sextant.mesh.model.push_context import SERVICE_NAME, World
-from sextant.mesh.model.settings import MeshSettings
-from sextant.mesh.model.workloads import Workload
-from sextant.testing.ports import free_port
-from sextant.wire.limits import RESERVED_FILES, raise_open_files
+from bench.prometheus._servers import find_program
+from sextant._shared.foundation.files.atomic import write_atomic
+from sextant._shared.wire.limits import RESERVED_FILES, raise_open_files
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.config import Config
+from sextant._systems.mesh.model.push_context import SERVICE_NAME, World
+from sextant._systems.mesh.model.settings import MeshSettings
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._tools.testkit.ports import free_port
 
 PEER = find_program("go-control-plane")
 SERVICES = 1000

@@ -22,18 +22,18 @@ import orjson
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench._peers import program
-from bench.control_plane.apiserver import APISERVER, ETCD, PODS, comparable, fill, replica, resident_bytes
+from bench.kubernetes.apiserver import APISERVER, ETCD, PODS, comparable, fill, replica, resident_bytes
 from bench.mixed._prober import Ask, probing
-from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf import MAGIC, MEDIA_TYPE, decode_envelope
-from sextant.apiserver.openapi.handler import PROTOBUF_V2
-from sextant.client import resources
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_client_config
-from sextant.client.rest import RestClient
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.kube_apiserver import SEXTANT, Commands, RunningApiServer, started
-from sextant.wire.http.messages import ClientStream
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.protobuf import MAGIC, MEDIA_TYPE, decode_envelope
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.messages import ClientStream
+from sextant._systems.kubernetes.apiserver.openapi.handler import PROTOBUF_V2
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, RunningApiServer, started
 
 SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE", "1"))
 LISTED, ROLLED_OUT = round(10_000 * SCALE), round(1000 * SCALE)

@@ -14,11 +14,12 @@ import orjson
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
-from bench.metrics._data import INTERVAL
-from bench.metrics._fleet import first_rules
-from bench.metrics._fleet_samples import History
-from bench.metrics._ingestion import adoption_of_scrapes
-from bench.metrics._servers import (
+from bench.mixed._prober import Ask, probing
+from bench.prometheus._data import INTERVAL
+from bench.prometheus._fleet import first_rules
+from bench.prometheus._fleet_samples import History
+from bench.prometheus._ingestion import adoption_of_scrapes
+from bench.prometheus._servers import (
     BESIDE,
     COMMANDS,
     OURS,
@@ -30,12 +31,11 @@ from bench.metrics._servers import (
     scaled,
     serving,
 )
-from bench.mixed._prober import Ask, probing
-from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.read_response import LARGEST_FRAME, STREAMED_CHUNKS, read_stream
-from sextant.prometheus.model.labels import NAME, labels_of
-from sextant.prometheus.prompb import V1
-from sextant.wire.http.client import HttpClient
+from sextant._shared.promlib.model.labels import NAME, labels_of
+from sextant._shared.promlib.prompb import V1
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.prometheus.remote.compression import pack
+from sextant._systems.prometheus.remote.read_response import LARGEST_FRAME, STREAMED_CHUNKS, read_stream
 
 SAMPLES = 60
 TARGETS = 50
@@ -71,7 +71,7 @@ async def _serving_both(end: int) -> AsyncIterator[Sequence[Server]]:
     histories = _histories(end)
     with scratch() as root:
         (root / "histories").write_bytes(pickle.dumps(histories))
-        command = (sys.executable, "-m", "bench.metrics._fleet_server", str(root / "histories"), *OURS[3:])
+        command = (sys.executable, "-m", "bench.prometheus._fleet_server", str(root / "histories"), *OURS[3:])
         async with (
             serving(command, root / "ours", {}, _LOOKBACK) as ours,
             serving(PROMETHEUS, root / "peer", {}, _LOOKBACK) as peer,

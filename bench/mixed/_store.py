@@ -13,12 +13,12 @@ import orjson
 from bench import Result, Scenario
 from bench._machine import CLOCK
 from bench._peers import program
+from bench.etcd._servers import ETCD, Server, both
+from bench.etcd.store import PUT, RANGE
 from bench.mixed._prober import Ask, probing
-from bench.store._servers import ETCD, Server, both
-from bench.store.store import PUT, RANGE
-from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.wire.grpc import frame
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.grpc import frame
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.etcd.etcd_proto.messages import SCHEMA
 
 SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE", "1"))
 KEYS, VALUE_BYTES, WRITERS = round(50_000 * SCALE), 2000, 100

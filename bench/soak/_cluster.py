@@ -14,25 +14,25 @@ from pathlib import Path
 from unittest.mock import patch
 
 from bench._machine import CLOCK
-from bench.metrics._servers import scaled
+from bench.prometheus._servers import scaled
 from bench.soak._thirds import Peaks, run_thirds
 from bench.soak._time import SkippingLoop
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.history.config import HistoryConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.endpoint import client_for
-from sextant.client.rest import RestClient
-from sextant.controllers.context import ControllersConfig
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.memory import give_back_when_quiet
-from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.simulation._builder import Blueprint, build_cluster
-from sextant.simulation.clock import SimulationClock
-from sextant.simulation.nodes import NodeSpec
-from sextant.simulation.workers import Workers
-from sextant.store.embedded import EmbeddedEngine
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.memory import give_back_when_quiet
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.rest import RestClient
+from sextant._systems.etcd.embedded import EmbeddedEngine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.history.config import HistoryConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.controllers.context import ControllersConfig
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._tools.simulation.builder import Blueprint, build_cluster
+from sextant._tools.simulation.clock import SimulationClock
+from sextant._tools.simulation.nodes import NodeSpec
+from sextant._tools.simulation.workers import Workers
 
 WAVES, WAVE_SECONDS = 16, 150
 """The waves of one third, and the time between two."""
@@ -107,8 +107,10 @@ async def soak(root: Path, loop: SkippingLoop) -> list[Peaks]:
     server = ServerConfig(ApiServerConfig(event_ttl_seconds=RETENTION_SECONDS), FeaturesConfig(pki), history=history)
     async with AsyncExitStack() as stack:
         # The store would take each jump of time for a pause of the machine, and extend the leases of Events by it.
-        stack.enter_context(patch("sextant.store.maintenance.PAUSE_SECONDS", math.inf))
-        stack.enter_context(patch("sextant.apiserver.history.recorder._FIRST_EXPIRY_SECONDS", RETENTION_SECONDS))
+        stack.enter_context(patch("sextant._systems.etcd.maintenance.PAUSE_SECONDS", math.inf))
+        stack.enter_context(
+            patch("sextant._systems.kubernetes.apiserver.history.recorder._FIRST_EXPIRY_SECONDS", RETENTION_SECONDS)
+        )
         loop.is_busy = lambda: True
         loop.punctual_seconds = WAVE_SECONDS
         loop.set_pace(0.1)

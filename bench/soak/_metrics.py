@@ -12,17 +12,17 @@ from urllib.parse import urlencode
 import orjson
 
 from bench._machine import CLOCK
-from bench.metrics._servers import listening, scaled
+from bench.prometheus._servers import listening, scaled
 from bench.soak._thirds import Peaks, run_thirds
 from bench.soak._time import SkippingLoop
-from sextant.cluster.installed import installed
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.lifecycle import running
-from sextant.foundation.memory import share_malloc_arena
-from sextant.metrics.factory import MetricsConfig, create
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Request, Response
+from sextant._cluster.installed import installed
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.memory import share_malloc_arena
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Request, Response
+from sextant._systems.prometheus.factory import MetricsConfig, create
+from sextant._tools.testkit.ports import free_port
 
 TARGETS, PODS, POD_SERIES = 4, scaled(50), 50
 POD_MINUTES, BLOCK_MINUTES = 24, 48

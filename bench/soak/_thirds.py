@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from bench import Result
 from bench._machine import CLOCK, peak_megabytes, scratch
 from bench.soak._time import SkippingLoop
-from sextant.cli import pace_collector
+from sextant._tools.cli import pace_collector
 
 MAX_GROWTH = 1.05
 

@@ -12,7 +12,7 @@ from contextvars import Context
 from typing import Any, TypeVar, TypeVarTuple
 from unittest.mock import patch
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 
 MIN_JUMP_SECONDS = 7.5
 """Timers may be this late. Otherwise most of a run would go to loops that poll several times a second."""

@@ -17,8 +17,8 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._peers import program
-from bench.metrics._servers import find_program
-from sextant.cluster.systems import SYSTEMS
+from bench.prometheus._servers import find_program
+from sextant._cluster.systems import SYSTEMS
 from tests.support.clusters import Result as Output
 from tests.support.clusters import why_no_node
 from tests.support.docker.buildkit import CLIENT, PLUGINS, PROGRAMS, docker

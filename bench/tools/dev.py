@@ -18,7 +18,7 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._peers import program
-from bench.metrics._servers import find_program
+from bench.prometheus._servers import find_program
 from bench.tools._dev_projects import BASE, GREETING, PROJECTS
 
 EDITS = 7

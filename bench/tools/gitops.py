@@ -15,7 +15,7 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._peers import program
 from bench.tools.plan import measured
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.gitops_plans import flux_object, kustomization, release
 from tests.support.gitops_sources import commit, write_tree
 

@@ -16,11 +16,19 @@ from pathlib import Path
 
 from bench import Result, Scenario
 from bench._machine import CLOCK
-from sextant.client.resources import CONTROLLERREVISIONS, DAEMONSETS, NAMESPACES, NODES, PODS, SERVICEACCOUNTS, SERVICES
-from sextant.foundation.jsonio import JSONObject
-from sextant.plan.copy.mirror import Mirror
-from sextant.plan.model import Snapshot
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.resources import (
+    CONTROLLERREVISIONS,
+    DAEMONSETS,
+    NAMESPACES,
+    NODES,
+    PODS,
+    SERVICEACCOUNTS,
+    SERVICES,
+)
+from sextant._tools.plan.copy.mirror import Mirror
+from sextant._tools.plan.model import Snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.plans import deployment, manifest, service, snapshot_of
 
 # The rounds for each change, by how many pods it moves.

@@ -14,13 +14,13 @@ from collections.abc import Awaitable, Callable
 
 import uvloop
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.http.messages import Reply, Request, Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import Limits, raise_open_files
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.http.messages import Reply, Request, Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import Limits, raise_open_files
 
 CLOCK = SystemClock()
 BIG = b"x" * 20_000_000

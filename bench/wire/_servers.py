@@ -15,13 +15,13 @@ from urllib.parse import parse_qs, urlsplit
 import httptools
 import uvloop
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcServer, Services, StreamCall, frame
-from sextant.wire.http.messages import BodyStream, Reply, Request, Response, SharedChunk, StreamingResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import H2Limits, Limits, raise_open_files
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcServer, Services, StreamCall, frame
+from sextant._shared.wire.http.messages import BodyStream, Reply, Request, Response, SharedChunk, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import H2Limits, Limits, raise_open_files
+from sextant._shared.wire.tls import ServerTLS
 
 SMALL = b"x" * 1700
 MESSAGE = b"m" * 2048

@@ -22,7 +22,7 @@ import uvloop
 
 from bench import Result, Scenario
 from bench.wire._attacks import ATTACKS
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.http.client import HttpClient
 
 SECONDS = 5.0
 ROUNDS = 5

@@ -20,10 +20,10 @@ from typing import Any
 
 from bench import Result, Scenario
 from bench._peers import library
-from sextant.wire.grpc import GrpcChannel, frame
-from sextant.wire.http.client import HttpClient
-from sextant.wire.limits import ClientLimits, H2Limits, raise_open_files
-from sextant.wire.tls import ClientTLS
+from sextant._shared.wire.grpc import GrpcChannel, frame
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.limits import ClientLimits, H2Limits, raise_open_files
+from sextant._shared.wire.tls import ClientTLS
 
 ROUNDS = 3
 TICKS = os.sysconf("SC_CLK_TCK")

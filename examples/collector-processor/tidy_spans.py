@@ -2,7 +2,7 @@
 
 import re
 
-from sextant.telemetry.pdata.items import Span
+from sextant.telemetry import Span
 
 
 def tidy(span: Span, *, slow_seconds: float) -> bool:

@@ -3,15 +3,18 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.foundation.registry import Deps, Factory
-from sextant.images.errors import VerificationError
-from sextant.images.oci.manifest import Descriptor, Index, parse_manifest
-from sextant.images.oci.platform import host_platform, select
-from sextant.images.oci.reference import Reference
-from sextant.images.remote.repository import Fetcher
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.plugins.graph import SkipPlugin
-from sextant.runtime.system.mounts import mount
+from sextant.images import (
+    Descriptor,
+    Fetcher,
+    Index,
+    Reference,
+    VerificationError,
+    host_platform,
+    parse_manifest,
+    select,
+)
+from sextant.plugins import Deps, Factory
+from sextant.runtime import SkipPlugin, Snapshotter, mount
 
 
 class MemorySnapshotter(Snapshotter):

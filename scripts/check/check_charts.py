@@ -16,8 +16,8 @@ import msgspec
 from chartcheck.report import Chart, Result, Trial, progress
 from chartcheck.sandbox import PROGRAMS, run_in_sandbox
 
-from sextant.foundation import exit_codes
-from sextant.foundation.terminal import escape_terminal
+from sextant._shared.foundation import exit_codes
+from sextant._shared.foundation.terminal import escape_terminal
 
 EXIT_CODES = {"error": 2, "failed": 1, "warning": 3, "ok": 0}
 """The exit code for each status, worst first."""

@@ -7,14 +7,14 @@ from pathlib import Path
 
 from packaging.version import Version
 
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.apimachinery.status import StatusError
-from sextant.client.discovery import Discovery
-from sextant.client.resources import NAMESPACES
-from sextant.client.rest import WriteOptions
-from sextant.foundation import yamlio
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import NAMESPACES
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 
 async def count_accepted(files: list[Path]) -> int:

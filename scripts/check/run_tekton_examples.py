@@ -13,15 +13,15 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from sextant.addons.pipelines.model.runs import condition_of, has_succeeded, is_done
-from sextant.client.discovery import Discovery
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_client_config
-from sextant.client.resources import NAMESPACES
-from sextant.client.rest import RestClient, WriteOptions
-from sextant.foundation import yamlio
-from sextant.foundation.errors import SextantError
-from sextant.foundation.jsonio import JSONObject
+from sextant._cluster.addons.pipelines.model.runs import condition_of, has_succeeded, is_done
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.resources import NAMESPACES
+from sextant._shared.kube.client.rest import RestClient, WriteOptions
 
 ONLINE = re.compile(
     r"resolver: (git|http|hub|bundles)|git-init|git-clone|/crane|library/docker|apk (add|update)|apt(-get)? |curl "

@@ -1,4 +1,4 @@
-"""Build the data files in src/sextant/api/assets from two PyPI packages. A step of `make kubernetes`.
+"""Build the data files in src/sextant/_shared/kube/kinds/assets from two PyPI packages. A step of `make kubernetes`.
 
 - kubernetes-validate: the OpenAPI definitions of a minor, with types widened to accept null. The widening is undone
   here.
@@ -19,9 +19,9 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from sextant.api._versions.release import NEWEST
+from sextant._shared.kube.kinds.versions.release import NEWEST
 
-ASSETS = Path(__file__).resolve().parents[2] / "src" / "sextant" / "api" / "assets"
+ASSETS = Path(__file__).resolve().parents[2] / "src/sextant/_shared/kube/kinds/assets"
 REF = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 SERVED_BETAS = {("scheduling.k8s.io", "v1beta1", kind) for kind in ("PodGroup", "Workload")}

@@ -1,4 +1,4 @@
-"""Build src/sextant/api/assets/constraints.json from a kube-apiserver. A step of `make kubernetes`.
+"""Build src/sextant/_shared/kube/kinds/assets/constraints.json from a kube-apiserver. A step of `make kubernetes`.
 
 Usage: build_api_constraints.py PATH-TO-KUBE-APISERVER
 
@@ -16,17 +16,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from sextant.api import schemas
-from sextant.api._versions.history import ON_IN_SEXTANT
-from sextant.api._versions.release import NEWEST
-from sextant.api.kinds import Resource, catalog
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import ResourceType
-from sextant.client.rest import RestClient, WriteOptions
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.rest import RestClient, WriteOptions
+from sextant._shared.kube.kinds import schemas
+from sextant._shared.kube.kinds.kinds import Resource, catalog
+from sextant._shared.kube.kinds.versions.history import ON_IN_SEXTANT
+from sextant._shared.kube.kinds.versions.release import NEWEST
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 
-ASSET = Path(__file__).resolve().parents[2] / "src" / "sextant" / "api" / "assets" / "constraints.json"
+ASSET = Path(__file__).resolve().parents[2] / "src/sextant/_shared/kube/kinds/assets/constraints.json"
 # Admission answers for a Pod before validation does, so PodTemplate stands in; definitions have their own validation.
 NOT_PROBED = ("Pod", "CustomResourceDefinition")
 UNSUPPORTED = "NoSuchValue"

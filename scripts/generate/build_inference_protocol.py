@@ -9,7 +9,7 @@ from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
-ASSET = Path(__file__).resolve().parents[2] / "src/sextant/addons/inference/messages.z"
+ASSET = Path(__file__).resolve().parents[2] / "src/sextant/_cluster/addons/inference/messages.z"
 
 if __name__ == "__main__":
     files = FileDescriptorSet()

@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
-ASSETS = Path(__file__).resolve().parents[2] / "src" / "sextant" / "mesh" / "assets"
+ASSETS = Path(__file__).resolve().parents[2] / "src/sextant/_systems/mesh/assets"
 MODULES = (
     "envoy/config/**/v3/*_pb2.py",
     "envoy/extensions/**/v3*/*_pb2.py",

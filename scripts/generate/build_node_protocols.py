@@ -14,25 +14,28 @@ from pathlib import Path
 
 from kubefollow.upstream import downloaded, module_of
 
-from sextant.api._versions.release import RELEASE
+from sextant._shared.kube.kinds.versions.release import RELEASE
 
 PACKAGE = Path(__file__).resolve().parents[2] / "src" / "sextant"
 ASSETS = {
-    "cri/api.z": (module_of("cri-api", RELEASE), "pkg/apis/runtime/v1/api.proto"),
-    "node/plugins/kubelet.z": (
+    "_shared/cri/api.z": (module_of("cri-api", RELEASE), "pkg/apis/runtime/v1/api.proto"),
+    "_systems/kubernetes/node/plugins/kubelet.z": (
         module_of("kubelet", RELEASE),
         "pkg/apis/deviceplugin/v1beta1/api.proto",
         "pkg/apis/pluginregistration/v1/api.proto",
     ),
-    "node/plugins/podresources.z": (module_of("kubelet", RELEASE), "pkg/apis/podresources/v1/api.proto"),
-    "node/plugins/csi.z": ("github.com/container-storage-interface/spec@v1.12.0", "csi.proto"),
-    "runtime/shim/task.z": (
+    "_systems/kubernetes/node/plugins/podresources.z": (
+        module_of("kubelet", RELEASE),
+        "pkg/apis/podresources/v1/api.proto",
+    ),
+    "_systems/kubernetes/node/plugins/csi.z": ("github.com/container-storage-interface/spec@v1.12.0", "csi.proto"),
+    "_systems/containers/runtime/shim/task.z": (
         "github.com/containerd/containerd/api@v1.12.0",
         "runtime/task/v2/shim.proto",
         "runtime/bootstrap/v1/bootstrap.proto",
         "types/runc/options/oci.proto",
     ),
-    "runtime/_containerd/api.z": (
+    "_systems/containers/runtime/containerd/api.z": (
         "github.com/containerd/containerd/api@v1.12.0",
         *(f"services/{name}/v1/{name}.proto" for name in ("containers", "content", "diff", "events", "images")),
         *(f"services/{name}/v1/{name}.proto" for name in ("introspection", "leases", "snapshots", "streaming")),
@@ -43,7 +46,7 @@ ASSETS = {
         "types/transfer/streaming.proto",
         "types/runc/options/oci.proto",
     ),
-    "runtime/_containerd/cgroups.z": (
+    "_systems/containers/runtime/containerd/cgroups.z": (
         "github.com/containerd/cgroups/v3@v3.1.3",
         "cgroup1/stats/metrics.proto",
         "cgroup2/stats/metrics.proto",

@@ -12,8 +12,7 @@ from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from sextant.client.kubeconfig import FILE_KEYS
-from sextant.cluster.confinement.declarations import (
+from sextant._cluster.confinement.declarations import (
     KUBECONFIG_SECTION,
     TABLE_FILE,
     UNDECLARED,
@@ -22,20 +21,21 @@ from sextant.cluster.confinement.declarations import (
     Table,
     component_key,
 )
-from sextant.cluster.systems import SYSTEMS
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.config import is_configuration
-from sextant.foundation.path_access import Content, DirectoryIf, PathAccess
-from sextant.foundation.registry import Registry
-from sextant.metrics.config.document import Config as MetricsConfig
-from sextant.prometheus.config.decode import DiscoveryConfigs
-from sextant.prometheus.config.fields import Settings, declared
-from sextant.prometheus.config.scalars import FileName
-from sextant.prometheus.discovery.catalog import sections
-from sextant.prometheus.discovery.unsupported import UnsupportedDiscovery
-from sextant.telemetry.catalog import SECTIONS, Catalog
-from sextant.telemetry.config import ServiceConfig
-from sextant.telemetry.receivers.receiver_creator.config import CreatorConfig
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._cluster.systems import SYSTEMS
+from sextant._shared.foundation.config import is_configuration
+from sextant._shared.foundation.path_access import Content, DirectoryIf, PathAccess
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.kube.client.kubeconfig import FILE_KEYS
+from sextant._shared.promlib.config.decode import DiscoveryConfigs
+from sextant._shared.promlib.config.fields import Settings, declared
+from sextant._shared.promlib.config.scalars import FileName
+from sextant._shared.promlib.discovery.catalog import sections
+from sextant._shared.promlib.discovery.unsupported import UnsupportedDiscovery
+from sextant._systems.collector.catalog import SECTIONS, Catalog
+from sextant._systems.collector.config import ServiceConfig
+from sextant._systems.collector.receivers.receiver_creator.config import CreatorConfig
+from sextant._systems.prometheus.config.document import Config as MetricsConfig
 
 PATH_NAME = re.compile(
     r"(\w+_)?(files?|filenames?|paths?|dirs?|director(y|ies)|folders?|kubeconfig|certificate|htpasswd|repository)"
@@ -208,7 +208,9 @@ def main() -> None:
     collector = collect()
     if collector.missing:
         fields = "\n".join(sorted(set(collector.missing)))
-        sys.exit(f"these fields look like paths; annotate them as sextant.foundation.path_access says:\n{fields}")
+        sys.exit(
+            f"these fields look like paths; annotate them as sextant._shared.foundation.path_access says:\n{fields}"
+        )
     text = render(pruned(collector.table))
     if "--check" not in sys.argv[1:]:
         TABLE_FILE.write_text(text)

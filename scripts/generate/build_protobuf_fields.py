@@ -1,4 +1,4 @@
-"""Build src/sextant/apimachinery/protobuf/fields.z from the Go modules of Kubernetes. A step of `make kubernetes`.
+"""Build apimachinery/protobuf/fields.z from the Go modules of Kubernetes. A step of `make kubernetes`.
 
 Arguments: the folders of the modules k8s.io/{api,apimachinery,apiextensions-apiserver,kube-aggregator} of one version,
 as ``go mod download -json`` names them. The numbers and types of fields come from the generated.proto files; what the
@@ -17,7 +17,7 @@ import sys
 import zlib
 from pathlib import Path
 
-ASSET = Path(__file__).resolve().parents[2] / "src/sextant/apimachinery/protobuf/fields.z"
+ASSET = Path(__file__).resolve().parents[2] / "src/sextant/_shared/kube/apimachinery/protobuf/fields.z"
 PACKAGE = re.compile(r"^package ([\w.]+);", re.MULTILINE)
 MESSAGE = re.compile(r"^message (\w+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 PROTO_FIELD = re.compile(r"^  (optional |repeated |required )?(map<\w+, ?[\w.]+>|[\w.]+) (\w+) = (\d+);", re.MULTILINE)

@@ -1,4 +1,4 @@
-"""Add the newest Kubernetes version to src/sextant/api/assets/versions.json. A step of `make kubernetes`.
+"""Add the newest Kubernetes version to kinds/assets/versions.json. A step of `make kubernetes`.
 
 Usage: build_version_assets.py PATH-TO-KUBE-APISERVER
 
@@ -21,12 +21,12 @@ from build_api_assets import ASSETS, package_folder
 from kubefollow import record
 from kubefollow.upstream import Source, server_release
 
-from sextant.api import schemas
-from sextant.api._versions.profile import VERSIONS
-from sextant.api._versions.release import NEWEST
-from sextant.api.kinds import catalog
-from sextant.client.rest import RestClient
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.kinds import schemas
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._shared.kube.kinds.versions.profile import VERSIONS
+from sextant._shared.kube.kinds.versions.release import NEWEST
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 
 ASSET = ASSETS / "versions.json"
 GATE_SAMPLE = re.compile(r'^kubernetes_feature_enabled\{name="(\w+)",stage="(\w*)"\} ([01])$', re.MULTILINE)

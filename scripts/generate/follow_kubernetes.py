@@ -17,9 +17,9 @@ from kubefollow.ported import PARTS
 from kubefollow.upstream import Source, latest_release, server_release
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASE_FILE = ROOT / "src/sextant/api/_versions/release.py"
+RELEASE_FILE = ROOT / "src/sextant/_shared/kube/kinds/versions/release.py"
 RELEASE_LINE = re.compile(r'^RELEASE = "(.*)"$', re.MULTILINE)
-RECORD = ROOT / "src/sextant/api/assets/versions.json"
+RECORD = ROOT / "src/sextant/_shared/kube/kinds/assets/versions.json"
 PROTOBUF_MODULES = ("api", "apimachinery", "apiextensions-apiserver", "kube-aggregator")
 EMULATED_VERSIONS = 3
 """How many versions before its own a kube-apiserver can emulate."""

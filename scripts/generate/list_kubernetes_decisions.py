@@ -13,15 +13,15 @@ from kubefollow import decisions, ported
 from kubefollow.decisions import Item, Section
 from kubefollow.upstream import Source
 
-from sextant.api import bootstrap, schemas, traits
-from sextant.api._versions.gates import GATES
-from sextant.api._versions.history import ON_IN_SEXTANT, gate_state
-from sextant.api._versions.profile import VERSIONS
-from sextant.api._versions.release import NEWEST, NEWEST_MINOR, RELEASE
-from sextant.api._versions.runtime_config import resource_path
-from sextant.api.featuregates import DISABLED_FIELDS
-from sextant.api.kinds import catalog
-from sextant.plan.changes._upgrade.removals import KNOWN_UP_TO, removed_in
+from sextant._shared.kube.kinds import bootstrap, schemas, traits
+from sextant._shared.kube.kinds.featuregates import DISABLED_FIELDS
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._shared.kube.kinds.versions.gates import GATES
+from sextant._shared.kube.kinds.versions.history import ON_IN_SEXTANT, gate_state
+from sextant._shared.kube.kinds.versions.profile import VERSIONS
+from sextant._shared.kube.kinds.versions.release import NEWEST, NEWEST_MINOR, RELEASE
+from sextant._shared.kube.kinds.versions.runtime_config import resource_path
+from sextant._tools.plan.changes.upgrade.removals import KNOWN_UP_TO, removed_in
 
 ROOT = Path(__file__).resolve().parents[2]
 DIFFS = Path("build/kubernetes")
@@ -40,10 +40,14 @@ def is_on(gate: str) -> bool:
 
 def resource_sections(old: Source, new: Source) -> Iterator[Section]:
     added = decisions.new_resources(old.resources, new.resources, own_resources())
-    yield Section("New resources", "api/traits.py api/strategies/table.py api/printers", list(added))
+    yield Section(
+        "New resources",
+        "_shared/kube/kinds/traits.py _shared/kube/kinds/strategies/table.py _shared/kube/kinds/printers",
+        list(added),
+    )
     removed = decisions.removed_resources(old.resources, new.resources)
-    yield Section("Removed resources", "api/_versions/removed.py", list(removed))
-    yield Section("Discovery", "api/traits.py", list(discovery_items(new)))
+    yield Section("Removed resources", "_shared/kube/kinds/versions/removed.py", list(removed))
+    yield Section("Discovery", "_shared/kube/kinds/traits.py", list(discovery_items(new)))
 
 
 def discovery_items(new: Source) -> Iterator[Item]:
@@ -69,19 +73,23 @@ def field_sections(old: Source, new: Source) -> Iterator[Section]:
         name: gates for name, gates in new.field_gates.items() if name in own and GATE_HISTORY.keys() >= {*gates}
     }
     ungated = decisions.changed_fields(old.fields, new.fields, schemas.names(), gates_of)
-    yield Section("Fields without a known gate", "api/strategies api/featuregates.py", list(ungated))
+    yield Section(
+        "Fields without a known gate", "_shared/kube/kinds/strategies _shared/kube/kinds/featuregates.py", list(ungated)
+    )
     dropped = {f"{message}.{name}" for message, names in DISABLED_FIELDS.items() for name in names}
     gated = decisions.gated_fields(
         gates_of, field_names(old), was_on, lambda gate: is_on(gate) or gate in ON_IN_SEXTANT, dropped
     )
-    yield Section("Fields behind gates", "api/featuregates.py", list(gated))
+    yield Section("Fields behind gates", "_shared/kube/kinds/featuregates.py", list(gated))
 
 
 def gate_sections() -> Iterator[Section]:
     switched = decisions.switched_gates(GATE_HISTORY, was_on, is_on, GATES)
-    yield Section("Gates with a new default", "api/_versions/gates.py", list(switched))
+    yield Section("Gates with a new default", "_shared/kube/kinds/versions/gates.py", list(switched))
     new_and_off = [name for name, changes in GATE_HISTORY.items() if min(changes) == NEWEST and not is_on(name)]
-    yield Section("New gates that are off", "api/_versions/gates.py", [Item(name) for name in new_and_off])
+    yield Section(
+        "New gates that are off", "_shared/kube/kinds/versions/gates.py", [Item(name) for name in new_and_off]
+    )
 
 
 def kinds(source: Source) -> set[tuple[str, str]]:
@@ -97,14 +105,14 @@ def kinds(source: Source) -> set[tuple[str, str]]:
 def removal_section(old: Source, new: Source) -> Section:
     items = list(decisions.removed_apis(kinds(old), kinds(new), new.removals, NEWEST_MINOR, removed_in))
     items.append(Item(f"then set KNOWN_UP_TO to {NEWEST_MINOR}", KNOWN_UP_TO >= NEWEST_MINOR))
-    return Section("Removed APIs", "plan/changes/_upgrade/removals.py", items)
+    return Section("Removed APIs", "_tools/plan/changes/upgrade/removals.py", items)
 
 
 def role_section(old: Source, new: Source) -> Section:
     own = [*bootstrap.cluster_roles(), *bootstrap.cluster_role_bindings(), *bootstrap.roles()]
     own += bootstrap.role_bindings()
     changes = decisions.changed_grants(decisions.grants(old.roles), decisions.grants(new.roles), decisions.grants(own))
-    return Section("Default roles", "api/bootstrap", list(changes))
+    return Section("Default roles", "_shared/kube/kinds/bootstrap", list(changes))
 
 
 def ported_sections(old: Source, new: Source) -> Iterator[Section]:

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from packaging.utils import parse_wheel_filename
 
-from sextant.addons.instrumentation.downloads import MAVEN_CENTRAL, PURE_WHEELS
+from sextant._cluster.addons.instrumentation.downloads import MAVEN_CENTRAL, PURE_WHEELS
 
-ASSETS = Path(__file__).resolve().parents[2] / "src/sextant/addons/instrumentation/assets"
+ASSETS = Path(__file__).resolve().parents[2] / "src/sextant/_cluster/addons/instrumentation/assets"
 
 PYTHON_RELEASES = {
     "3.10": ("0.66b1", "exporter-otlp-json-http==0.66b1"),

@@ -8,7 +8,7 @@ python=${1:?usage: install_peers.sh PYTHON [GROUP...]}
 shift
 checkout=$(realpath "$(dirname "$(realpath "$0")")/../..")
 peers=${SEXTANT_PEERS:-${XDG_CACHE_HOME:-$HOME/.cache}/sextant/peers}
-kubernetes_release=$(sed -n 's/^RELEASE = "\(.*\)"$/\1/p' "$checkout/src/sextant/api/_versions/release.py")
+kubernetes_release=$(sed -n 's/^RELEASE = "\(.*\)"$/\1/p' "$checkout/src/sextant/_shared/kube/kinds/versions/release.py")
 
 conda_packages=(kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 cosign=3.0.4 coredns=1.8.4)
 conda_programs=(kubectl kube-apiserver kube-controller-manager kube-scheduler helm cosign coredns)
@@ -299,7 +299,7 @@ install_named() {
     otel-sdks) install_by_script otel-sdks tests/conformance/otelcol/sdks/{install.sh,pom.xml} ;;
     instrumentation)
       install_by_script instrumentation tests/e2e/instrumentation/install.sh \
-        src/sextant/addons/instrumentation/assets/{python,nodejs,java}.lock
+        src/sextant/_cluster/addons/instrumentation/assets/{python,nodejs,java}.lock
       ;;
     image-tools) install_group image-tools apt-get from_debian containerd:containerd umoci:umoci ;;
     seaweedfs) install_group seaweedfs micromamba from_conda_forge seaweedfs=4.18 weed ;;

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import click
 
-from sextant.cli.main import EPILOG, GROUPS, cli
+from sextant._tools.cli.main import EPILOG, GROUPS, cli
 
 HEAD = """# The command line
 

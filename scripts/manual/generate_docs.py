@@ -13,7 +13,7 @@ from cli_reference import command_line
 from doc_blocks import filled
 from settings_reference import settings_page
 
-from sextant.cluster.systems import BALANCER, ETCD_MEMBER, LISTENERS_OF_NODE, SYSTEMS
+from sextant._cluster.systems import BALANCER, ETCD_MEMBER, LISTENERS_OF_NODE, SYSTEMS
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -57,7 +57,7 @@ def layers_picture() -> str:
         "<title>The layers of Sextant: a package imports only from layers below its own</title>",
     ]
     for row, layer in enumerate(layers):
-        names = layer.split(" | ")
+        names = [name.rpartition(".")[2].lstrip("_") for name in layer.split(" | ")]
         width = 960 // len(names)
         for column, name in enumerate(names):
             x, y = 8 + column * width, 8 + row * 44

@@ -6,20 +6,20 @@ The tables here hold the keys that no server looks up. tests/docs/test_docs_sett
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from sextant.cli import etcd_flags
-from sextant.cli.kubeapiserver._reasons import REASONS
-from sextant.cli.kubeapiserver.flags import FIXED
-from sextant.controllers.program import flags as controller_flags
-from sextant.extension import flags as component_flags
-from sextant.foundation._reasons import by_name
-from sextant.mesh import program as istiod
-from sextant.mesh.model import settings as mesh_config
-from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
-from sextant.mesh.model._without_effect import MESH_FIELDS, PROXY_FIELDS
-from sextant.metrics.flags import FLAGS, REFUSED_FEATURES
-from sextant.runtime._without_effect import KEYS as CONTAINERD_KEYS
-from sextant.runtime._without_effect import REFUSED as CONTAINERD_REFUSED
-from sextant.telemetry._without_effect import KEYS
+from sextant._shared.foundation.reasons import by_name
+from sextant._systems.collector.without_effect import KEYS
+from sextant._systems.containers.runtime.without_effect import KEYS as CONTAINERD_KEYS
+from sextant._systems.containers.runtime.without_effect import REFUSED as CONTAINERD_REFUSED
+from sextant._systems.kubernetes.controllers.program import flags as controller_flags
+from sextant._systems.kubernetes.extension import flags as component_flags
+from sextant._systems.mesh import program as istiod
+from sextant._systems.mesh.model import settings as mesh_config
+from sextant._systems.mesh.model.refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
+from sextant._systems.mesh.model.without_effect import MESH_FIELDS, PROXY_FIELDS
+from sextant._systems.prometheus.flags import FLAGS, REFUSED_FEATURES
+from sextant._tools.cli import etcd_flags
+from sextant._tools.cli.kubeapiserver.flags import FIXED
+from sextant._tools.cli.kubeapiserver.reasons import REASONS
 
 # ruff: noqa: SLF001 - the tables are private to keep them out of the public interface
 

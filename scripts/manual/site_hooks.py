@@ -6,8 +6,6 @@ The navigation follows docs/index.md.
 
 import posixpath
 import re
-import warnings
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +16,8 @@ from mkdocs.structure.pages import Page
 ROOT = Path(__file__).resolve().parents[2]
 INDEX = "docs/index.md"
 PROJECT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SCOPE.md", "SECURITY.md", "tests/vm/README.md")
-TELEMETRY = "src/sextant/telemetry"
-PUBLISHED_PREFIXES = {"docs/": "", "src/sextant/": "components/"}
+TELEMETRY = "src/sextant/_systems/collector"
+PUBLISHED_PREFIXES = {"docs/": "", f"{TELEMETRY}/": "components/telemetry/", "src/sextant/": "components/"}
 LINK_TARGET = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 
 
@@ -36,7 +34,7 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
             listing.content_string, listing.inclusion = _listing(ROOT / path), InclusionLevel.NOT_IN_NAV
     modules = _public_modules()
     for name in modules:
-        site.append(File.generated(config, f"python/{name}.md", content=_module_page(name)))
+        site.append(File.generated(config, f"python/{name}.md", content=f"# {name}\n\n::: {name}\n"))
     config.nav = _navigation(modules)
     return site
 
@@ -82,12 +80,6 @@ def _published_path(path: str) -> str:
 def _public_modules() -> list[str]:
     rows = re.findall(r"(?m)^\| (`sextant[^|]+)", (ROOT / "docs/reference/public-interface.md").read_text())
     return sorted(name for row in rows for name in re.findall(r"`([\w.]+)`", row))
-
-
-def _module_page(name: str) -> str:
-    with warnings.catch_warnings(action="error"):
-        defining_module = import_module(name).__name__  # a public name may be an alias
-    return f"# {name}\n\n::: {defining_module}\n"
 
 
 def _navigation(modules: list[str]) -> list[Any]:

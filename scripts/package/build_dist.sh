@@ -60,7 +60,7 @@ try_wheel() {
   local version=$1 environment=$work/trial-$1
   "$cache/toolchains/python-$version/bin/python" -m venv "$environment"
   "$environment/bin/pip" install -q --no-compile --only-binary :all: "$2"
-  "$environment/bin/python" -c 'from sextant.telemetry.pdata.wire_reader import is_compiled; assert is_compiled()'
+  "$environment/bin/python" -c 'from sextant._systems.collector.pdata.wire_reader import is_compiled; assert is_compiled()'
   "$environment/bin/sextant" test -- "$environment/bin/sextant" get namespace default
 }
 

@@ -29,7 +29,7 @@ from pathlib import Path
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
-TARGET = ROOT / "src/sextant/wire/web/ui/lib"
+TARGET = ROOT / "src/sextant/_shared/wire/web/ui/lib"
 _PUBLIC_REGISTRY = "https://registry.npmjs.org"
 _STYLES = {"uplot": "dist/uPlot.min.css", "@xterm/xterm": "css/xterm.css"}
 _IMPORT = re.compile(r"""^((?:import|export) .* from )['"]([^.'"][^'"]*)['"]""", re.MULTILINE)

@@ -11,4 +11,4 @@ rm -rf build/ci
 # The newest mypyc has compiled it, and may need a newer runtime library than the locked one.
 python3 -m pip --python "$python" install -q --no-deps --target build/ci librt
 "$python" -m compileall -q build/ci/sextant
-PYTHONPATH=build/ci "$python" -c 'from sextant.telemetry.pdata.wire_reader import is_compiled; assert is_compiled()'
+PYTHONPATH=build/ci "$python" -c 'from sextant._systems.collector.pdata.wire_reader import is_compiled; assert is_compiled()'

@@ -5,12 +5,12 @@ import os
 if __name__ == "__main__" and "WATCHDOG_USEC" in os.environ:  # first, since an import can hang too
     import faulthandler
 
-    from sextant.cluster.sdnotify import DUMP_SIGNAL
+    from sextant._cluster.sdnotify import DUMP_SIGNAL
 
     faulthandler.enable()
     faulthandler.register(DUMP_SIGNAL)
 
-from sextant.cli import launch
+from sextant._tools.cli import launch
 
 if __name__ == "__main__":
     launch()

@@ -95,25 +95,43 @@ def test_importing_the_package_loads_nothing_else() -> None:
 
 def test_the_command_starts_without_the_servers() -> None:
     heavy = {"numpy", "cryptography", "httptools", "uvloop", "asyncio"}
-    assert modules_loaded_by("import sextant.cli.main") & heavy == set()
+    assert modules_loaded_by("import sextant._tools.cli.main") & heavy == set()
     # its commands are completed and explained without a client
-    assert modules_loaded_by("import sextant.cli.commands.store") & heavy == set()
+    assert modules_loaded_by("import sextant._tools.cli.commands.store") & heavy == set()
 
 
 def test_a_resource_command_loads_only_the_plain_client() -> None:
-    unused = {"cryptography", "msgspec", "wsproto", "importlib.metadata", "sextant.wire.http.h2", "sextant.api"}
-    unused |= {"sextant.apimachinery.status", "sextant.foundation.files", "sextant.wire.http.h1_lenient"}
-    unused |= {"shutil", "sextant.cluster._new_directory"}
+    unused = {
+        "cryptography",
+        "msgspec",
+        "wsproto",
+        "importlib.metadata",
+        "sextant._shared.wire.http.h2",
+        "sextant._shared.kube.kinds",
+    }
+    unused |= {
+        "sextant._shared.kube.apimachinery.status",
+        "sextant._shared.foundation.files.atomic",
+        "sextant._shared.wire.http.h1_lenient",
+    }
+    unused |= {"shutil", "sextant._cluster.new_directory"}
     assert (
-        modules_loaded_by("import sextant.cli.main, sextant.cli.commands.get, sextant.cli.kubectl.get") & unused
+        modules_loaded_by(
+            "import sextant._tools.cli.main, sextant._tools.cli.commands.get, sextant._tools.cli.kubectl.get"
+        )
+        & unused
         == set()
     )
 
 
 def test_the_supervisor_and_the_node_load_no_control_plane() -> None:
     statement = (
-        "from sextant.cluster.supervision import prefork as p, startup; import sextant.cluster.wiring.remote; "
+        "from sextant._cluster.supervision import prefork as p, startup; import sextant._cluster.wiring.remote; "
         "p.preload([*p.COMMON_MODULES, *p.PRIVILEGED_MODULES, *p.OWN_MODULES['node']])"
     )
     # with uvloop loaded, nothing would be forked
-    assert modules_loaded_by(statement) & {"sextant.apiserver.server", "sextant.store.mvcc", "numpy", "uvloop"} == set()
+    assert (
+        modules_loaded_by(statement)
+        & {"sextant._systems.kubernetes.apiserver.server", "sextant._systems.etcd.mvcc", "numpy", "uvloop"}
+        == set()
+    )

@@ -11,8 +11,11 @@ SOURCES = Path(__file__).parents[2] / "src"
 LOCK = re.compile(r"threading(\.| import .*)(R?Lock|Condition|(Bounded)?Semaphore)\b")
 # Its lock is held only to write a file, on a thread of its own.
 REVIEWED = {
-    ("sextant.telemetry.receivers.k8s_objects.receiver", "sextant.telemetry.receivers.k8s_objects.records"),
-    ("sextant.telemetry.receivers.k8s_objects.receiver", "sextant.telemetry._slicing"),
+    (
+        "sextant._systems.collector.receivers.k8s_objects.receiver",
+        "sextant._systems.collector.receivers.k8s_objects.records",
+    ),
+    ("sextant._systems.collector.receivers.k8s_objects.receiver", "sextant._systems.collector.slicing"),
 }
 
 
@@ -36,7 +39,7 @@ def test_modules_with_thread_locks_reach_no_checkpoints():
 
 def test_a_lock_beside_a_checkpoint_is_found():
     sources = {
-        "a.sliced": "from sextant.foundation._timeslices import checkpoint; threading.Lock()",
+        "a.sliced": "from sextant._shared.foundation.concurrency.timeslices import checkpoint; threading.Lock()",
         "a.caller": "from a import sliced\nfrom threading import RLock",
         "a.other": "threading.Lock()",
     }

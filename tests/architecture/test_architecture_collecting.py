@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-import sextant.store
+import sextant._systems.etcd
 
 # The second file is imported last, so only the workers' shares can have compiled it by now.
 FIRST_FILE = """
@@ -20,7 +20,7 @@ while not list(pathlib.Path("tests/__pycache__").glob("test_b.*.pyc")):
 def test_the_package_is_not_compiled_again_for_its_assertions(pytestconfig):
 
     hook = pytestconfig.pluginmanager.rewrite_hook
-    assert hook.find_spec("sextant.store.local", sextant.store.__path__) is None
+    assert hook.find_spec("sextant._systems.etcd.local", sextant._systems.etcd.__path__) is None
 
 
 @pytest.mark.slow

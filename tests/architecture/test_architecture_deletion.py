@@ -1,4 +1,4 @@
-"""Trees are deleted by ``foundation.trees``, which stops at mount points. ``shutil.rmtree`` does not."""
+"""Trees are deleted by ``foundation.files.trees``, which stops at mount points. ``shutil.rmtree`` does not."""
 
 import ast
 from pathlib import Path

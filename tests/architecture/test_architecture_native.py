@@ -139,7 +139,8 @@ def test_every_module_can_be_imported() -> None:
     """Compiled, this fails for a class whose base is compiled while it is not."""
     code = """
 import importlib, pkgutil, sextant
-need_psutil = {"sextant.explore._cpu_time", "sextant.testing.envtest._stand_in"}  # which Linux does not install
+# Linux does not install psutil
+need_psutil = {"sextant._tools.explore.cpu_time", "sextant._tools.testkit.envtest.stand_in"}
 for found in pkgutil.walk_packages(sextant.__path__, "sextant."):
     if not found.name.endswith("__main__") and found.name not in need_psutil:
         importlib.import_module(found.name)

@@ -8,8 +8,8 @@ from typing import Annotated
 import msgspec
 import pytest
 
-from sextant.foundation.path_access import NoAccess, ReadPath
-from sextant.prometheus.config.scalars import FileName
+from sextant._shared.foundation.path_access import NoAccess, ReadPath
+from sextant._shared.promlib.config.scalars import FileName
 
 pytestmark = pytest.mark.slow  # it imports every component
 

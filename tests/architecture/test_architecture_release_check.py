@@ -128,7 +128,10 @@ def test_a_step_says_from_which_commit_its_wheel_is(record, monkeypatch):
 
 
 def test_each_result_names_what_has_changed_since_the_oldest_code_that_it_tested(record, monkeypatch, capsys):
-    changes = {"abc1234": ["src/sextant/store/disk/frame.py", "src/sextant/store/log.py", "docs/a.md"], "def5678": []}
+    changes = {
+        "abc1234": ["src/sextant/_systems/etcd/disk/frame.py", "src/sextant/_systems/etcd/log.py", "docs/a.md"],
+        "def5678": [],
+    }
     monkeypatch.setattr(release_check, "changed_since", changes.get)
     wheels = 'cd "$RECORD"; mkdir dist; touch dist/a-cp314-b.whl'
     main([], {"wheels": wheels, "resumed": "false", "repeated": "false"})
@@ -136,7 +139,7 @@ def test_each_result_names_what_has_changed_since_the_oldest_code_that_it_tested
     monkeypatch.setattr(release_check, "clean_commit", lambda: "def5678")
     main([], {"wheels": wheels, "resumed": "true", "user": "use_wheel WHEEL cp314", "repeated": "true"})
     said = [line.partition("; changed since: ")[2] for line in capsys.readouterr().out.splitlines()[-5:-1]]
-    assert said == [*["docs sextant.store"] * 3, "nothing"]
+    assert said == [*["docs sextant._systems.etcd"] * 3, "nothing"]
 
 
 def test_a_result_of_a_commit_that_is_gone_is_not_called_current(record, capsys):

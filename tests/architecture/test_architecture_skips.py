@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._doctor import fixes
+from sextant._cluster.doctor import fixes
 from tests.support import skip_summary
 from tests.support.peers import needs_peer
 

@@ -1,4 +1,4 @@
-"""Periodic tasks run through ``foundation._periodic.every``, so that a failed round is treated alike everywhere.
+"""Periodic tasks run through ``periodic.every``, so that a failed round is treated alike everywhere.
 
 A timer loop is an endless loop in a coroutine that pauses for a time in each round. These loops are none:
 
@@ -15,12 +15,16 @@ import pytest
 
 SOURCE = Path(__file__).parents[2] / "src" / "sextant"
 EXCEPTIONS = {
-    "cluster/supervision/_fork_server.py:serve_short_commands": "it waits for a command, and sleeps after a failure",
-    "client/_stdio/terminal.py:sizes": "a generator of a command's terminal sizes, whose caller gets its errors",
-    "scheduler/live/dispatcher.py:_run": "the worker of a queue, which sleeps until the next entry is due",
-    "store/etcd_client/watches.py:_send": "the writer of one stream, which must end when that stream fails",
-    "_docker/containers/pods.py:raise_refusal": "a wait that ends by raising what it has waited for",
-    "dev/_pipeline/loop.py:_follow_pods": "a part of a command, which reports to its terminal and not to a log",
+    "_cluster/supervision/fork_server.py:serve_short_commands": "it waits for a command, and sleeps after a failure",
+    "_shared/kube/client/stdio/terminal.py:sizes": (
+        "a generator of a command's terminal sizes, whose caller gets its errors"
+    ),
+    "_systems/kubernetes/scheduler/live/dispatcher.py:_run": (
+        "the worker of a queue, which sleeps until the next entry is due"
+    ),
+    "_systems/etcd/etcd_client/watches.py:_send": "the writer of one stream, which must end when that stream fails",
+    "_systems/containers/docker/containers/pods.py:raise_refusal": "a wait that ends by raising what it has waited for",
+    "_tools/dev/pipeline/loop.py:_follow_pods": "a part of a command, which reports to its terminal and not to a log",
 }
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _LOOPS = (ast.While, ast.For, ast.AsyncFor)

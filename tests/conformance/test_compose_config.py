@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant._project.errors import DevError
+from sextant._tools.project.errors import DevError
 from tests.support import compose_projects as projects
 from tests.support.compose_generator import generate_project
 from tests.support.peers import needs_peer

@@ -14,9 +14,9 @@ import dns.rcode
 import dns.rdatatype
 import pytest
 
-from sextant.client.resources import ENDPOINTSLICES, NAMESPACES, PODS, SERVICEACCOUNTS, SERVICES
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.kube.client.resources import ENDPOINTSLICES, NAMESPACES, PODS, SERVICEACCOUNTS, SERVICES
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.cluster_dns import ask, cluster_dns, customize, outside_resolver, short
 from tests.support.effort import scaled
 from tests.support.peers import needs_peer, peer
@@ -176,7 +176,7 @@ async def differences(ours, theirs, questions):
 @contextlib.asynccontextmanager
 async def both_servers(cluster, directory, monkeypatch, upstream, custom):
     """Yield the ports of cluster DNS and of CoreDNS, which gets the same ``coredns-custom`` as k3s would give it."""
-    monkeypatch.setattr("sextant.node.dns.component.upstream_resolvers", lambda _own: [upstream])
+    monkeypatch.setattr("sextant._systems.kubernetes.node.dns.component.upstream_resolvers", lambda _own: [upstream])
     port = free_port()
     text = COREFILE + custom.get("a.server", "").replace(":53 {", ":PORT {\nbind 127.0.0.1")
     values = {"OVERRIDE": custom.get("a.override", ""), "KUBECONFIG": cluster.kubeconfig, "UPSTREAM": upstream}

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl
 
 pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 from tests.support.privileges import why_unprivileged
 

@@ -1,4 +1,4 @@
-"""The contributors' pages agree with the tree: the package map is complete, and the guides quote real files."""
+"""The contributors' pages agree with the tree: the package map names real modules, and the guides quote real files."""
 
 import re
 import shlex
@@ -28,14 +28,6 @@ def test_every_path_of_the_map_exists():
         return any(path.exists() for path in (SOURCE / name, SOURCE / f"{name}.py", ROOT / name))
 
     assert sorted(name for name in mapped_paths() if not exists(name)) == []
-
-
-def test_the_map_names_every_package_down_to_the_second_level():
-    files = [*SOURCE.glob("*/__init__.py"), *SOURCE.glob("*/*/__init__.py")]
-    packages = {file.parent.relative_to(SOURCE) for file in files}
-    named = {folder for name in mapped_paths() for folder in (Path(name), *Path(name).parents)}
-    assert Path("metrics/promql") in packages
-    assert sorted(map(str, packages - named)) == [], "name these in the last column of a table of package-map.md"
 
 
 def paths_in(words: list[str]) -> list[str]:

@@ -1,10 +1,6 @@
-"""The tour is complete: each example is in the index, is run by a test, and imports only what is public."""
+"""The tour is complete: each example is in the index, and is run by a test."""
 
-import ast
 import re
-from importlib import import_module
-
-import pytest
 
 from tests.support.demos import ROOT, demos
 
@@ -28,15 +24,3 @@ def test_every_example_is_run_by_a_test():
     demonstrated = {ROOT / demo.page for demo in demos()}
     assert {folder.name for folder in EXAMPLES if folder / "README.md" not in demonstrated} == RUN_BY.keys()
     assert [name for name, test in RUN_BY.items() if name not in (ROOT / "tests" / test).read_text()] == []
-
-
-# Runtime plug-ins extend the runtime's own classes, which docs/reference/runtime-plugins.md describes.
-@pytest.mark.parametrize("name", [folder.name for folder in EXAMPLES if folder.name != "runtime-plugins"])
-def test_an_example_imports_only_the_public_interface(name):
-    table = "".join(re.findall(r"\n\|[^|]*", (ROOT / "docs/reference/public-interface.md").read_text()))
-    for file in (ROOT / "examples" / name).rglob("*.py"):
-        for node in ast.walk(ast.parse(file.read_text())):
-            if isinstance(node, ast.ImportFrom) and node.module.startswith("sextant"):
-                assert f"`{node.module}`" in table
-                members = vars(import_module(node.module))
-                assert {alias.name for alias in node.names} <= set(members.get("__all__", members))

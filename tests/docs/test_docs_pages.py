@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.commands.store import errors
-from sextant.foundation import exit_codes
+from sextant._shared.foundation import exit_codes
+from sextant._tools.cli.commands.store import errors
 from tests.support.peers import find_peer
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -124,4 +124,4 @@ def test_the_architecture_page_shows_the_layers_that_are_enforced():
     layers = next(one["layers"] for one in contracts if one["name"] == "Layers")
     picture = (ROOT / "docs/explanation/layers.svg").read_text()
     drawn = re.findall(r'font-weight="bold"[^>]*>(\w+)<', picture)
-    assert drawn == [name.strip() for layer in layers for name in layer.split("|")]
+    assert drawn == [name.strip(" _").rpartition(".")[2] for layer in layers for name in layer.split("|")]

@@ -14,30 +14,31 @@ import msgspec
 import pytest
 
 from scripts.manual import settings_reference as reference
-from sextant.cli import etcd_flags
-from sextant.cli.kubeapiserver import flags as apiserver
-from sextant.controllers.program import flags as controllers
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.config import ConfigError
-from sextant.foundation.registry import Registry
-from sextant.mesh import program as istiod
-from sextant.mesh.model.settings import MeshSettings, read_settings
-from sextant.metrics.config import document, sections, web
-from sextant.metrics.flags import FLAGS
-from sextant.node import kubeletconfig
-from sextant.prometheus.config.fields import Settings, declared
-from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.configfile import configured
-from sextant.scheduler.config import file as scheduler_file
-from sextant.scheduler.program import flags as scheduler
-from sextant.telemetry._without_effect import KEYS, ignored_keys, part_of
-from sextant.telemetry.catalog import SECTIONS, Catalog
-from sextant.telemetry.component import Config
-from sextant.telemetry.config import ServiceConfig
-from sextant.telemetry.confmap.decoding import decode
-from sextant.telemetry.receivers.otlp.config import GRPCProtocol
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.promlib.config.fields import Settings, declared
+from sextant._systems.collector.catalog import SECTIONS, Catalog
+from sextant._systems.collector.component import Config
+from sextant._systems.collector.config import ServiceConfig
+from sextant._systems.collector.confmap.decoding import decode
+from sextant._systems.collector.receivers.otlp.config import GRPCProtocol
+from sextant._systems.collector.without_effect import KEYS, ignored_keys, part_of
+from sextant._systems.containers.runtime.config import RuntimeConfig
+from sextant._systems.containers.runtime.configfile import configured
+from sextant._systems.kubernetes.controllers.program import flags as controllers
+from sextant._systems.kubernetes.node import kubeletconfig
+from sextant._systems.kubernetes.scheduler.config import file as scheduler_file
+from sextant._systems.kubernetes.scheduler.program import flags as scheduler
+from sextant._systems.mesh import program as istiod
+from sextant._systems.mesh.model.settings import MeshSettings, read_settings
+from sextant._systems.prometheus.config import document, sections, web
+from sextant._systems.prometheus.flags import FLAGS
+from sextant._tools.cli import etcd_flags
+from sextant._tools.cli.kubeapiserver import flags as apiserver
 
 SOURCE = Path(__file__).parents[2] / "src/sextant"
+COLLECTOR = "_systems/collector"
 
 
 @cache
@@ -70,7 +71,7 @@ def unread_keys(struct, *places):
 
 
 def test_etcd():
-    assert mentions("cli/etcd_flags.py", "cli/originals.py").keys() >= etcd_flags._APPLIED
+    assert mentions("_tools/cli/etcd_flags.py", "_tools/cli/originals.py").keys() >= etcd_flags._APPLIED
     tables = (etcd_flags._APPLIED, etcd_flags._MEANINGLESS, etcd_flags._REPLACED, etcd_flags._REFUSED)
     assert sum(map(len, tables)) == len(etcd_flags.KNOWN)
     for name in etcd_flags._REFUSED:
@@ -79,13 +80,19 @@ def test_etcd():
 
 
 def test_kube_apiserver():
-    assert apiserver.OBEYED.keys() - mentions("cli/kubeapiserver").keys() - composed("cli/kubeapiserver") == set()
+    assert (
+        apiserver.OBEYED.keys() - mentions("_tools/cli/kubeapiserver").keys() - composed("_tools/cli/kubeapiserver")
+        == set()
+    )
     assert apiserver.WITHOUT_EFFECT.keys() == reference.REASONS.keys()
 
 
-@pytest.mark.parametrize(("program", "folder"), [(controllers, "controllers/program"), (scheduler, "scheduler")])
+@pytest.mark.parametrize(
+    ("program", "folder"),
+    [(controllers, "_systems/kubernetes/controllers/program"), (scheduler, "_systems/kubernetes/scheduler")],
+)
 def test_flags_of_the_controller_manager_and_the_scheduler(program, folder):
-    read = mentions(folder, "extension/flags.py")
+    read = mentions(folder, "_systems/kubernetes/extension/flags.py")
     unread = {name.replace("_", "-") for name in vars(program._parser().parse_args([])) if name not in read}
     assert unread - reference.COMPONENT_FLAGS.keys() <= {"resource-lock"}, "it has one valid value"
 
@@ -98,7 +105,7 @@ def test_the_schedulers_configuration():
 
 
 def test_kubelet(tmp_path):
-    assert not unread_keys(kubeletconfig._Document, "node/kubeletconfig.py")
+    assert not unread_keys(kubeletconfig._Document, "_systems/kubernetes/node/kubeletconfig.py")
     (tmp_path / "kubelet.yaml").write_text("other: 1")
     with pytest.raises(ConfigError, match="not supported: other"):
         kubeletconfig.read_kubelet_configuration(tmp_path / "kubelet.yaml")
@@ -124,7 +131,7 @@ def test_containerd_says_why_a_key_has_no_effect(tmp_path, caplog):
 def test_prometheus():
     read = mentions("metrics", "prometheus")
     only_declared = {flag.name for flag in FLAGS if flag.has_effect and read[flag.name] < 2}
-    assert only_declared - composed("metrics/server.py", "metrics/config_loader.py") == set()
+    assert only_declared - composed("_systems/prometheus/server.py", "_systems/prometheus/config_loader.py") == set()
     assert not [flag.name for flag in FLAGS if not flag.has_effect and read[flag.name] > 1]
     assert {document.Config, web.WebConfig} < descendants(Settings)
     whole = {
@@ -154,20 +161,20 @@ READ_INDIRECTLY = {
     "extensions.oauth2client": {"grant_type"},
 }
 COMPILED_PARTS = {
-    "connectors.service_graph": ["telemetry/_wiresteps/calls.py"],
-    "processors.metricstransform": ["telemetry/_datapoints"],
+    "connectors.service_graph": ["_systems/collector/wiresteps/calls.py"],
+    "processors.metricstransform": ["_systems/collector/datapoints"],
 }
 
 
 def test_otelcol():
     catalog = Catalog(Registry(BUILTIN_FACTORIES))
     roots = {factory.config for kind in SECTIONS.values() for factory in catalog.all(kind)}
-    structs = [one for one in descendants(Config) | roots | {ServiceConfig} if ".telemetry." in one.__module__]
+    structs = [one for one in descendants(Config) | roots | {ServiceConfig} if ".collector." in one.__module__]
     unread = set()
     for struct in structs:
         part = part_of(struct)
-        folder = f"telemetry/{part.replace('.', '/')}"
-        places = [folder, *COMPILED_PARTS.get(part, ())] if (SOURCE / folder / "factory.py").exists() else ["telemetry"]
+        folder = f"{COLLECTOR}/{part.replace('.', '/')}"
+        places = [folder, *COMPILED_PARTS.get(part, ())] if (SOURCE / folder / "factory.py").exists() else [COLLECTOR]
         keys = unread_keys(struct, *places)
         unread |= {(part, key) for key in keys.difference(KEYS.get(part, ()), READ_INDIRECTLY.get(part, ()))}
     assert unread == set()
@@ -181,9 +188,9 @@ def test_otelcol_names_the_ignored_keys_that_are_set():
 
 
 def test_istiod():
-    assert set(istiod._FLAGS.values()) <= mentions("mesh/server", "mesh/factory.py").keys()
+    assert set(istiod._FLAGS.values()) <= mentions("_systems/mesh/server", "_systems/mesh/factory.py").keys()
     options = {option.name for option in istiod.discovery.params}
-    assert options - istiod._IDLE_FLAGS.keys() <= mentions("mesh/program.py").keys()
+    assert options - istiod._IDLE_FLAGS.keys() <= mentions("_systems/mesh/program.py").keys()
     assert not unread_keys(MeshSettings, "mesh")
     _, idle = read_settings("{other: 1, defaultConfig: {another: 2}}", MeshSettings())
     assert idle == ["defaultConfig.another", "other"]

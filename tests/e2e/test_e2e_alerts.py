@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 from playwright.async_api import expect
 
-from sextant.cluster.confinement.sandbox import is_confined
-from sextant.cluster.ha.alertmanager_gossip import PEER_TIMEOUT_SECONDS
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.foundation.files import write_atomic
+from sextant._cluster.confinement.sandbox import is_confined
+from sextant._cluster.ha.alertmanager_gossip import PEER_TIMEOUT_SECONDS
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.process_status import Phase, load_states
+from sextant._shared.foundation.files.atomic import write_atomic
 from tests.support.alert_destinations import COMMAND, HTTP_PORT, SMTP_PORT, needs_alertmanager, received
 from tests.support.browsers import page_in_network, require_sound
 from tests.support.clusters import (

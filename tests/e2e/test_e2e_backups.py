@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.trees import remove_tree
+from sextant._shared.foundation.files.trees import remove_tree
 from tests.e2e.test_e2e_rootless import machine, why_not_rootless  # noqa: F401 - a fixture
 from tests.support import written_databases as databases
 from tests.support.clusters import Cluster, needs_node, network_namespace, until

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant._docker.buildkit.protocol import CONTROL, MESSAGES
-from sextant.cluster.layout import Layout
-from sextant.wire.grpc import GrpcChannel, GrpcError
+from sextant._cluster.layout import Layout
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError
+from sextant._systems.containers.docker.buildkit.protocol import CONTROL, MESSAGES
 from tests.support.clusters import needs_node, until
 from tests.support.docker.buildkit import (
     CLIENT,

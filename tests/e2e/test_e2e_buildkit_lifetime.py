@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant._docker.buildkit.programs import IMAGE as BUILDKIT_IMAGE
+from sextant._systems.containers.docker.buildkit.programs import IMAGE as BUILDKIT_IMAGE
 from tests.support.clusters import needs_node, until
 from tests.support.docker.buildkit import (
     CLIENT,
@@ -34,7 +34,7 @@ from importlib.machinery import PathFinder
 
 class Patcher:
     def find_spec(name, path, target=None):
-        if name != "sextant._docker.buildkit.service":
+        if name != "sextant._systems.containers.docker.buildkit.service":
             return None
         spec = PathFinder.find_spec(name, path)
         run = spec.loader.exec_module

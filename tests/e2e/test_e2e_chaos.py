@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.runtime.tasks.monitor_link import running_monitors
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._systems.containers.runtime.tasks.monitor_link import running_monitors
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,

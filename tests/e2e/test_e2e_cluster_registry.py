@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from sextant.addons.pipelines.model.runs import condition_of, is_done
+from sextant._cluster.addons.pipelines.model.runs import condition_of, is_done
 from tests.support.clusters import CHECKOUT, KUBECTL, needs_kubectl, needs_node, until
 from tests.support.effort import long_test
 from tests.support.etcd_servers import needs_etcd

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from sextant._compose.engine.client import Engine, EngineError
-from sextant._project.workloads import volumes
-from sextant.cluster.layout import Layout
+from sextant._cluster.layout import Layout
+from sextant._tools.compose.engine.client import Engine, EngineError
+from sextant._tools.project.workloads import volumes
 from tests.e2e.test_e2e_compose_verbs import Compose, cluster, compose, service  # noqa: F401
 from tests.e2e.test_e2e_dev import needs_buildah
 from tests.e2e.test_e2e_dev_compose import running

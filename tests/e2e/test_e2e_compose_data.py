@@ -7,8 +7,8 @@ import sqlite3
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.runtime.image.snapshots import KEPT_PREFIX, read_snapshots
+from sextant._cluster.layout import Layout
+from sextant._systems.containers.runtime.image.snapshots import KEPT_PREFIX, read_snapshots
 from tests.e2e.test_e2e_compose_meaning import Folder, cluster  # noqa: F401 - a fixture
 from tests.e2e.test_e2e_compose_verbs import Compose, service
 from tests.e2e.test_e2e_dev_compose import FLAGS

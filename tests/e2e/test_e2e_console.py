@@ -8,7 +8,7 @@ from urllib.parse import quote
 import pytest
 from playwright.async_api import expect
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.browsers import MARKUP, page_in_network, require_sound
 from tests.support.clusters import IMAGE, needs_kubectl, needs_node, own_namespace, until
 

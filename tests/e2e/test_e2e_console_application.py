@@ -5,21 +5,21 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import expect
 
-from sextant.api.loadbalancers import ASSIGNED_CONDITION
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NODES, SECRETS, SERVICES
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.server import ConsoleServer
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.foundation.registry import Registry
-from sextant.metrics.flags import parse
-from sextant.metrics.model.storage import Sample
-from sextant.metrics.server import MetricsServer
-from sextant.prometheus.model.labels import labels_of
-from sextant.telemetry.component import Signal
-from sextant.testing.telemetry_data import payload
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import CONFIGMAPS, DEPLOYMENTS, NODES, SECRETS, SERVICES
+from sextant._shared.kube.kinds.loadbalancers import ASSIGNED_CONDITION
+from sextant._shared.promlib.model.labels import labels_of
+from sextant._systems.collector.component import Signal
+from sextant._systems.prometheus.flags import parse
+from sextant._systems.prometheus.model.storage import Sample
+from sextant._systems.prometheus.server import MetricsServer
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support import pod_output
 from tests.support.applications import PASSWORD, PORTS, RBAC, obj, service, workload
 from tests.support.browsers import MARKUP, require_sound

@@ -5,17 +5,17 @@ from functools import partial
 import pytest
 from playwright.async_api import expect
 
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.history.config import HistoryConfig
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots.history import record_restore
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.server import ConsoleServer
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots.history import record_restore
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import CONFIGMAPS, DEPLOYMENTS
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.history.config import HistoryConfig
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.applications import obj, workload
 from tests.support.browsers import MARKUP, require_sound
 
@@ -27,7 +27,7 @@ async def test_the_timeline_marks_changes_and_an_unexamined_workload_is_not_heal
     (directory := tmp_path / "history").mkdir()
     record_restore(Layout(tmp_path), SystemClock().now() - 60)
     with_history = partial(ServerConfig, history=HistoryConfig(directory))
-    monkeypatch.setattr("sextant.simulation.cluster.ServerConfig", with_history)
+    monkeypatch.setattr("sextant._tools.simulation.cluster.ServerConfig", with_history)
     async with (
         Cluster(ClusterOptions((), scheduler=False, listen=True)) as cluster,
         running({"console": (console := ConsoleServer(ConsoleConfig(0)))}),

@@ -191,7 +191,7 @@ INTERPOLATED = {
 async def test_variables_are_interpolated_as_in_grafana(page):
     async def serve(route):
         name = route.request.url.split("/", 3)[3]
-        file = SOURCE / ("wire/web" if name.startswith("ui/") else "console/assets") / name
+        file = SOURCE / ("_shared/wire/web" if name.startswith("ui/") else "_tools/console/assets") / name
         await (route.fulfill(path=file) if file.is_file() else route.fulfill(body="", content_type="text/html"))
 
     script = """async ([definitions, texts]) => {

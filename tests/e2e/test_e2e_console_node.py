@@ -3,12 +3,12 @@
 import pytest
 from playwright.async_api import expect
 
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import NODES
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.server import ConsoleServer
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import NODES
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.browsers import require_sound
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]

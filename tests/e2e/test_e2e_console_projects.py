@@ -9,25 +9,25 @@ from types import SimpleNamespace
 import pytest
 from playwright.async_api import expect
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.errors import DevError
-from sextant._project.manifests.workloads import mark_objects
-from sextant._project.records import Record, write_record
-from sextant._project.sources.project import BuildKind, Source
-from sextant.api._projects import SERVICE_ANNOTATION, SOURCES_ANNOTATION, State
-from sextant.api.loadbalancers import ASSIGNED_CONDITION
-from sextant.apimachinery import meta
-from sextant.client import _projects
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import DEPLOYMENTS, JOBS, NAMESPACES, ROLEBINDINGS, ROLES, SERVICES
-from sextant.console.web import findings
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.server import ConsoleServer
-from sextant.foundation.lifecycle import running
-from sextant.simulation.nodes import NodeSpec
-from sextant.simulation.outcomes import PodRule
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client import projects
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import DEPLOYMENTS, JOBS, NAMESPACES, ROLEBINDINGS, ROLES, SERVICES
+from sextant._shared.kube.kinds.loadbalancers import ASSIGNED_CONDITION
+from sextant._shared.kube.kinds.projects import SERVICE_ANNOTATION, SOURCES_ANNOTATION, State
+from sextant._tools.console.web import findings
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.updates import UpdateRecorder
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests.workloads import mark_objects
+from sextant._tools.project.records import Record, write_record
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
+from sextant._tools.simulation.outcomes import PodRule
 from tests.support.apiservers import eventually
 from tests.support.applications import RBAC, job, obj, service, workload
 from tests.support.browsers import MARKUP, require_sound
@@ -62,7 +62,7 @@ async def deploy(client, project, *objects):
     await write_record(client, Record(project, project, f"/src/{project}"))
     mark_objects(objects, project)
     for one in objects:
-        await client.create(_projects.WORKLOAD_TYPES.get(one["kind"], SERVICES), one, project)
+        await client.create(projects.WORKLOAD_TYPES.get(one["kind"], SERVICES), one, project)
 
 
 async def publish(client, name, port):
@@ -106,7 +106,7 @@ def row_of(page, name, project="shop"):
 
 
 async def replica_of(client, name):
-    services = await _projects.list_services(client, "shop", "shop")
+    services = await projects.list_services(client, "shop", "shop")
     (replica,) = next(one for one in services if one.name == name).current_replicas
     return replica
 
@@ -213,14 +213,14 @@ async def test_services_are_stopped_started_and_restarted(site, page, monkeypatc
         await expect(row_of(page, name).locator(".state")).to_have_text(result)
     await has_restarts(1)
 
-    start_service, halfway = _projects.start_service, asyncio.Barrier(2)
+    start_service, halfway = projects.start_service, asyncio.Barrier(2)
 
     async def start_after_the_reload(*arguments):
         await halfway.wait()
         await halfway.wait()
         await start_service(*arguments)
 
-    monkeypatch.setattr(_projects, "start_service", start_after_the_reload)
+    monkeypatch.setattr(projects, "start_service", start_after_the_reload)
     await page.get_by_role("button", name="Restart web").click()
     await halfway.wait()
     await page.reload()
@@ -228,7 +228,7 @@ async def test_services_are_stopped_started_and_restarted(site, page, monkeypatc
     await halfway.wait()
     await eventually(has_restarts, 2)
 
-    monkeypatch.setattr(_projects, "LIFECYCLE_FEATURE", "absent")
+    monkeypatch.setattr(projects, "LIFECYCLE_FEATURE", "absent")
     await page.get_by_role("button", name="Stop web").click()
     await expect(row_of(page, "web").get_by_role("alert")).to_contain_text("the node laptop cannot stop")
 

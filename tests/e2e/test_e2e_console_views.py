@@ -9,11 +9,11 @@ import sys
 import pytest
 from playwright.async_api import expect
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Signal
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry_data import exporter, payload
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.collector.component import Signal
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry_data import exporter, payload
 from tests.support.browsers import MARKUP, require_sound
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 from tests.support.metrics_servers import OURS, TEXT, exposing, job, server

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.node.plugins.protocols import CSI
-from sextant.wire.grpc import GrpcChannel
-from sextant.wire.grpc.stubs import Stub
+from sextant._shared.wire.grpc import GrpcChannel
+from sextant._shared.wire.grpc.stubs import Stub
+from sextant._systems.kubernetes.node.plugins.protocols import CSI
 from tests.support.clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, own_namespace, until
 from tests.support.peers import needs_peer, peer
 

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
-from sextant.foundation.syscalls import pidfd_open
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
+from sextant._shared.foundation.syscalls import pidfd_open
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,

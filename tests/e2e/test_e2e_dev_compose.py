@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.runtime.spec.shared_folders import FOREIGN_IDS
+from sextant._systems.containers.runtime.spec.shared_folders import FOREIGN_IDS
 from tests.e2e.test_e2e_databases import POSTGRES
 from tests.e2e.test_e2e_dev import Project, needs_buildah
 from tests.e2e.test_e2e_rootless import machine, why_not_rootless  # noqa: F401 - a fixture

@@ -16,7 +16,7 @@ APP = 'setInterval(() => {\n  const word = "paused here";\n  return word;\n}, 10
 CLIENT = """
 import asyncio, json, sys
 from sextant.client.rest import RestClient
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.http.client import HttpClient
 
 async def main():
     client = RestClient(HttpClient(f"http://127.0.0.1:{sys.argv[1]}"))

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.clusters import Kubectl, needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.engines import our_engine

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.api._containers import CONTAINER_LABEL, REQUEST_ANNOTATION, state_of
-from sextant.foundation.cgroups import shares_to_weight
-from sextant.runtime.spec.shared_folders import FOREIGN_IDS
+from sextant._shared.foundation.linux.cgroups import shares_to_weight
+from sextant._shared.kube.kinds.containers import CONTAINER_LABEL, REQUEST_ANNOTATION, state_of
+from sextant._systems.containers.runtime.spec.shared_folders import FOREIGN_IDS
 from tests.support.clusters import needs_node, until
 from tests.support.docker.client import Client
 from tests.support.docker.images import IMAGE

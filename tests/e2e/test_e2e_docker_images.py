@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
-from sextant.cluster.images import NodeImageStore
-from sextant.cluster.layout import Layout
+from sextant._cluster.images import NodeImageStore
+from sextant._cluster.layout import Layout
 from tests.support.clusters import needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.images import IMAGE

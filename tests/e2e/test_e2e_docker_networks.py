@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.netns import open_socket
-from sextant.node.dns import message as dns
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.kubernetes.node.dns import message as dns
 from tests.support.clusters import needs_node, network_namespace, until
 from tests.support.docker.images import IMAGE
 from tests.support.rootless import OUTSIDE

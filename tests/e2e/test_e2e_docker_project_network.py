@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from sextant.foundation.netns import open_socket
+from sextant._shared.foundation.linux.netns import open_socket
 from tests.support.clusters import needs_node, until
 from tests.support.docker import engines
 from tests.support.docker.images import IMAGE
@@ -19,7 +19,7 @@ pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker-pro
 SERVER = "mkdir -p /www; echo {} >/www/page; echo 'sold 7' >/www/m.txt; exec httpd -f -p 80 -h /www"
 OWN_CLIENT = """
 import asyncio, sys
-from sextant.wire.dialer import open_stream
+from sextant._shared.wire.dialer import open_stream
 async def main():
     reader, writer = await open_stream("localhost", int(sys.argv[1]))
     writer.write(b"GET /-/healthy HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n")

@@ -12,8 +12,8 @@ pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
 READER = """
 import asyncio, json, sys
 from pathlib import Path
-from sextant._diagnosis.apps import apps
-from sextant._diagnosis.collector import collect
+from sextant._tools.diagnosis.apps import apps
+from sextant._tools.diagnosis.collector import collect
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._shutdown import stop_supervisor
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
+from sextant._cluster.shutdown import stop_supervisor
 from tests.support.clusters import needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.images import IMAGE

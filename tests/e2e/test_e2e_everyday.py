@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.clusters import Cluster, needs_node, until
 from tests.support.effort import long_test
 

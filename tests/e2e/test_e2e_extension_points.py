@@ -5,7 +5,7 @@ import urllib.request
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, until
 
 pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.timeout(300)]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster
 
 CONFIGURATION = """
@@ -11,7 +11,7 @@ kind: KubeSchedulerConfiguration
 profiles: [{plugins: {score: {enabled: [{name: Nope}]}}}]
 """
 FAILING_SCHEDULER = """
-from sextant.scheduler.server import Scheduler
+from sextant._systems.kubernetes.scheduler.server import Scheduler
 def fail(*_, **__): raise OSError("no scheduler today")
 Scheduler.__init__ = fail
 """

@@ -24,10 +24,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from sextant.cluster.defaults.config_files import METRICS
-from sextant.cluster.supervision.supervisor import WATCHDOG_SECONDS
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.processes import is_stopped
+from sextant._cluster.defaults.config_files import METRICS
+from sextant._cluster.supervision.supervisor import WATCHDOG_SECONDS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.processes import is_stopped
 from tests.support.clusters import CHECKOUT, IMAGE, KUBECTL, Result, needs_kubectl, needs_node, until
 from tests.support.machines import Machine, why_no_machine
 

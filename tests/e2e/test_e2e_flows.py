@@ -7,7 +7,7 @@ import sys
 import pytest
 from playwright.async_api import expect
 
-from sextant.node._flows.netlink import MAX_ELEMENTS
+from sextant._systems.kubernetes.node.flows.netlink import MAX_ELEMENTS
 from tests.support.browsers import page_in_network, require_sound
 from tests.support.clusters import (
     CHECKOUT,

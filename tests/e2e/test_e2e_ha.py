@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
-from sextant.cluster.supervision.process_status import load_states
-from sextant.foundation.clock import SystemClock
-from sextant.wire.selfsigned import self_signed
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
+from sextant._cluster.supervision.process_status import load_states
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.selfsigned import self_signed
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.client import resources
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file, write
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file, write
 from tests.support.clusters import CHECKOUT, IMAGE, KUBECTL, needs_kubectl, needs_node, until
 from tests.support.effort import long_test
 from tests.support.etcd_servers import needs_etcd

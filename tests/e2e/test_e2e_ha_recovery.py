@@ -27,13 +27,13 @@ if not os.fork():
 """
 FENCE = """
 import asyncio, pathlib, sys
-from sextant.cluster.ha._following import Layout, fence_former_cluster, require_member
+from sextant._cluster.ha.following import Layout, fence_former_cluster, require_member
 layout = Layout(pathlib.Path(sys.argv[1]))
 asyncio.run(fence_former_cluster(layout, require_member(layout)))
 """
 KILLED_BEFORE_COMMIT = """
 import os, runpy
-from sextant.cluster.ha import founding
+from sextant._cluster.ha import founding
 founding.retire_data = lambda _: os._exit(9)
 runpy.run_module("sextant", run_name="__main__")
 """

@@ -79,7 +79,7 @@ def configure(kubectl, name, **data):
 
 
 def test_every_listener_has_a_row(kubectl):
-    from sextant.cluster.ports import LISTENERS
+    from sextant._cluster.ports import LISTENERS
 
     first_ephemeral = int(kubectl.cluster.run(["cat", "/proc/sys/net/ipv4/ip_local_port_range"]).out.split()[0])
     ports = {int(line.split()[4].rpartition(":")[2]) for line in kubectl.cluster.run(["ss", "-Hltun"]).lines}

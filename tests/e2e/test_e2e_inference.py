@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import bcrypt
 import pytest
 
-from sextant.images.artifacts import push_artifact
+from sextant._shared.images.artifacts import push_artifact
 from tests.e2e.test_e2e_rootless import machine, why_not_rootless  # noqa: F401 - a fixture
 from tests.support import registries
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import network_namespace, why_no_node
 from tests.support.demos import ROOT
 from tests.support.effort import EFFORT
@@ -28,8 +28,8 @@ QUICK = [
     *(f"tests/unit/wire/test_wire_{name}.py" for name in ("tls", "server", "client", "h1", "grpc")),
     *(f"tests/unit/foundation/test_foundation_{name}.py" for name in ("registry_files_config", "yamlio")),
     *(f"tests/unit/client/test_client_{name}.py" for name in ("kubeconfig", "rest")),
-    *(f"tests/unit/metrics/tsdb/test_metrics_{name}.py" for name in ("format", "database")),
-    "tests/unit/telemetry/core/test_telemetry_collector.py",
+    *(f"tests/unit/prometheus/tsdb/test_metrics_{name}.py" for name in ("format", "database")),
+    "tests/unit/collector/core/test_telemetry_collector.py",
     "tests/unit/scheduler/test_scheduler_cycle.py",
     "tests/unit/images/test_images_policy.py",
 ]

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from playwright.async_api import expect
 
-from sextant.addons.instrumentation.distributions import JAVA, NODEJS
+from sextant._cluster.addons.instrumentation.distributions import JAVA, NODEJS
 from tests.e2e.test_e2e_dev import project  # noqa: F401
 from tests.support.browsers import page_in_network, require_sound
 from tests.support.clusters import needs_kubectl, needs_node, until

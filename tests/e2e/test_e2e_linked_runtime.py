@@ -4,9 +4,9 @@ import sys
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.node_resources import has_running_pods
-from sextant.runtime.system.mounts import mount_points
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.node_resources import has_running_pods
+from sextant._systems.containers.runtime.system.mounts import mount_points
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, needs_kubectl, needs_node, network_namespace, own_namespace
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.long, pytest.mark.timeout(400)]

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from sextant.cluster.ports import LISTENERS
+from sextant._cluster.ports import LISTENERS
 from tests.support.browsers import LOOPBACK_ONLY, find_chromium
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, until
 from tests.support.peers import needs_peer

@@ -12,10 +12,10 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from sextant.client.kubeconfig import load_file, single_user, write
-from sextant.cluster.layout import Layout
-from sextant.cluster.wiring.identity import node_kubeconfig
-from sextant.foundation.clock import SystemClock
+from sextant._cluster.layout import Layout
+from sextant._cluster.wiring.identity import node_kubeconfig
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.kubeconfig import load_file, single_user, write
 from tests.support.agent_restart import resolve
 from tests.support.clusters import (
     CHECKOUT,

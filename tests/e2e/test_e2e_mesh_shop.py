@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.ca.authority import Authority
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.mesh.ca.authority import Authority
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 from tests.support.effort import long_test
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from sextant.cluster._stores import store_inventory
-from sextant.cluster.layout import Layout
+from sextant._cluster.layout import Layout
+from sextant._cluster.stores import store_inventory
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(450)]

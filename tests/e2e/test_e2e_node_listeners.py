@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings, lock_holder
-from sextant.foundation.netns import open_socket
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import load_settings, lock_holder
+from sextant._shared.foundation.linux.netns import open_socket
 from tests.e2e.test_e2e_rootless import machine, why_not_rootless  # noqa: F401
 from tests.support.agent_restart import connect, resolve
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until

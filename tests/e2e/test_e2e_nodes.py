@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import load_states
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.process_status import load_states
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.clusters import needs_node, until
 from tests.support.docker.images import PATH, layer_of
 from tests.support.ownership.machine import CURRENT, LAST, Machine, Releases, open_folder, parent_of

@@ -6,8 +6,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from sextant.addons.pipelines.model.params import values_of
-from sextant.addons.pipelines.model.runs import condition_of, is_done
+from sextant._cluster.addons.pipelines.model.params import values_of
+from sextant._cluster.addons.pipelines.model.runs import condition_of, is_done
 from tests.support.certificates import Authority
 from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 from tests.support.egress import allow_list

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.defaults.config_files import telemetry_configuration
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.testing.cluster import Cluster as ApiOnly
-from sextant.testing.cluster import ClusterOptions
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.defaults.config_files import telemetry_configuration
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.simulation.cluster import Cluster as ApiOnly
+from sextant._tools.simulation.cluster import ClusterOptions
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 from tests.support.pod_output import cri_lines
 from tests.support.waits import becomes

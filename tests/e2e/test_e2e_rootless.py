@@ -21,12 +21,12 @@ from pathlib import Path
 import pytest
 from pyrage import x25519
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.sdnotify import DUMP_SIGNAL
-from sextant.cluster.settings import lock_holder
-from sextant.cluster.supervision.process_status import load_states
-from sextant.foundation.clock import SystemClock
-from sextant.wire.selfsigned import self_signed
+from sextant._cluster.layout import Layout
+from sextant._cluster.sdnotify import DUMP_SIGNAL
+from sextant._cluster.settings import lock_holder
+from sextant._cluster.supervision.process_status import load_states
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.selfsigned import self_signed
 from tests.support.agent_restart import check_service_outlasts_the_agent
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, until
 from tests.support.effort import long_test

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.processes import descendants
+from sextant._shared.foundation.linux.processes import descendants
 from tests.support.clusters import Result, needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.compose import owners

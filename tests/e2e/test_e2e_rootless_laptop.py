@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import lock_holder
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import lock_holder
 from tests.e2e.test_e2e_rootless import BECOME, machine, why_not_rootless  # noqa: F401 - a fixture
 from tests.support.clusters import CHECKOUT, Cluster, until
 from tests.support.hosts import listening

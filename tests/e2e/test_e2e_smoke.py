@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support import metrics_servers
 from tests.support.clusters import until
 

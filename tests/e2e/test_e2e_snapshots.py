@@ -20,15 +20,15 @@ WRITER = "i=0; while :; do i=$((i+1)); for f in a z; do echo $i >/data/$f.new; m
 FREEZE = """
 import sys, time
 from pathlib import Path
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots.pods import frozen
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots.pods import frozen
 with frozen(Layout(Path(sys.argv[1]))):
     print("frozen", flush=True)
     time.sleep(300)
 """
 KILLED_AT_THE_STORE = """
 import os, sys
-from sextant.cli.main import main
+from sextant._tools.cli.main import main
 sys.addaudithook(lambda event, given: event == "os.rename" and str(given[0]).endswith("new/store") and os._exit(9))
 main()
 """

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.clusters import until
 from tests.support.go_programs import built
 
@@ -315,7 +315,7 @@ def hide(event, arguments):
 
 sys.addaudithook(hide)
 os.stat = lambda path, stat=os.stat, **options: hide("open", [path]) or stat(path, **options)
-from sextant.cli.main import main
+from sextant._tools.cli.main import main
 main(sys.argv[1:])
 """
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation._children.reaper import parents
+from sextant._shared.foundation.children.reaper import parents
 from tests.support.cables import needs_namespaces
 from tests.support.clusters import until
 
@@ -22,11 +22,11 @@ import asyncio, contextlib, os, pathlib, signal, subprocess, sys, tempfile
 
 async def main(stack):
     if sys.argv[1] == "envtest":
-        from sextant.testing.kube_apiserver import Commands, started
+        from sextant._tools.testkit.kube_apiserver import Commands, started
         commands = Commands([os.environ["TEST_ASSET_KUBE_APISERVER"]], [os.environ["TEST_ASSET_ETCD"]])
         await stack.enter_async_context(started(commands, pathlib.Path(tempfile.mkdtemp())))
     elif sys.argv[1] == "plain":  # as the pytest fixture does
-        from sextant.simulation.cluster import Cluster, ClusterOptions
+        from sextant._tools.simulation.cluster import Cluster, ClusterOptions
         await stack.enter_async_context(Cluster(ClusterOptions.api_only()))
     while sys.argv[1] in ("local", "explore") and not os.path.exists("started"):
         await asyncio.sleep(0.1)

@@ -13,15 +13,15 @@ from pathlib import Path
 import pytest
 
 import sextant
-from sextant.cluster.defaults import alertmanager
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings, supervisor_pid
-from sextant.cluster.supervision import _upgrade_journal, _upgrade_worker
-from sextant.cluster.supervision._upgrade_journal import Phase
-from sextant.cluster.supervision.process_status import load_states
-from sextant.cluster.supervision.running_code import running_fingerprint
-from sextant.foundation.processes import descendants
-from sextant.testing.ports import free_port
+from sextant._cluster.defaults import alertmanager
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import load_settings, supervisor_pid
+from sextant._cluster.supervision import upgrade_journal, upgrade_worker
+from sextant._cluster.supervision.process_status import load_states
+from sextant._cluster.supervision.running_code import running_fingerprint
+from sextant._cluster.supervision.upgrade_journal import Phase
+from sextant._shared.foundation.linux.processes import descendants
+from sextant._tools.testkit.ports import free_port
 from tests.e2e.test_e2e_upgrade import start_workload
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 from tests.support.demos import READERS_PATH, assert_shown
@@ -29,12 +29,12 @@ from tests.support.peers import find_peer
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
-BROKEN_CONTROL_PLANE = ("cluster/wiring/controlplane.py", "def control_plane_stages(*_): raise RuntimeError('a bug')")
-BROKEN_SUPERVISOR = ("cluster/supervision/startup.py", "def parts_of(*_): raise RuntimeError('a bug')")
+BROKEN_CONTROL_PLANE = ("_cluster/wiring/controlplane.py", "def control_plane_stages(*_): raise RuntimeError('a bug')")
+BROKEN_SUPERVISOR = ("_cluster/supervision/startup.py", "def parts_of(*_): raise RuntimeError('a bug')")
 ADD_MEMBER = """
 import asyncio, pathlib, sys
-from sextant.cluster.ha.membership import connect_etcd
-from sextant.cluster.layout import Layout
+from sextant._cluster.ha.membership import connect_etcd
+from sextant._cluster.layout import Layout
 
 async def add():
     async with connect_etcd(Layout(pathlib.Path(sys.argv[1])), ["127.0.0.1"]) as client:
@@ -55,7 +55,7 @@ class Installation:
         self.prefix = ["env", f"PYTHONPATH={self.package.parent}", "SEXTANT_PRIVATE_COPY=1"]
         self._originals = {}
 
-    def install(self, name="cluster/__init__.py", line="# another build"):
+    def install(self, name="_cluster/__init__.py", line="# another build"):
         for path, text in self._originals.items():
             path.write_text(text)
         path = self.package / name
@@ -64,7 +64,7 @@ class Installation:
 
 
 def phase_of(layout):
-    journal = _upgrade_journal.read(layout)
+    journal = upgrade_journal.read(layout)
     return journal and journal.phase
 
 
@@ -191,14 +191,14 @@ def test_a_container_whose_first_process_is_the_supervisor_is_upgraded_in_place(
 def kill_command_in(phase, cluster):
     layout = Layout(cluster.data_dir)
     with cluster.running([sys.executable, "-m", "sextant", "upgrade", "--data-dir", str(layout.root)]) as command:
-        until(lambda: _upgrade_worker.pid_file(layout).exists() or command.poll() is not None, 200)
+        until(lambda: upgrade_worker.pid_file(layout).exists() or command.poll() is not None, 200)
         assert not command.poll(), command.stderr.read()
         until(lambda: list(Phase).index(phase_of(layout)) >= list(Phase).index(phase), 200)
 
 
 def kill_worker(layout):
     with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
-        pid = int(_upgrade_worker.pid_file(layout).read_text())
+        pid = int(upgrade_worker.pid_file(layout).read_text())
         if bytes(layout.root) in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
 
@@ -210,12 +210,12 @@ def inject(fault, cluster, disk):
     elif fault == "full":
         subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler", "bs=4M"], capture_output=True, check=False)
         phase = phase_of(layout)
-        until(lambda: phase_of(layout) is not phase or not _upgrade_worker.has_worker(layout), 300)
+        until(lambda: phase_of(layout) is not phase or not upgrade_worker.has_worker(layout), 300)
         (disk / "filler").unlink()
     else:
         supervisor = supervisor_pid(layout)
         subprocess.run(["umount", "--lazy", layout.root], check=True)
-        until(lambda: not _upgrade_worker.has_worker(Layout(disk)), 300)
+        until(lambda: not upgrade_worker.has_worker(Layout(disk)), 300)
         written = [path for path in layout.root.rglob("*") if path.is_file() and path.stat().st_size]
         subprocess.run(["mount", "--bind", disk, layout.root], check=True)
         assert [path for path in written if path.parent.name in ("pki", "store")] == []
@@ -239,12 +239,12 @@ def test_an_upgrade_that_is_interrupted_in_each_phase_ends_on_one_build(fault, t
         Kubectl(cluster, "default").ok("create configmap precious")
         for phase in random.Random(fault).sample([Phase.SWITCHING, Phase.CHECKING, Phase.RETURNING], 3):
             installation.install(*(BROKEN_CONTROL_PLANE if phase is Phase.RETURNING else ()))
-            _upgrade_worker.pid_file(layout).unlink(missing_ok=True)
+            upgrade_worker.pid_file(layout).unlink(missing_ok=True)
             kill_command_in(phase, cluster)
             inject(fault, cluster, disk)
-            until(lambda: not _upgrade_journal.is_under_way(layout), 300)
+            until(lambda: not upgrade_journal.is_under_way(layout), 300)
             until(lambda: cluster.sextant("status").code == 0, 120, what=f"ready after {phase}")
-            assert running_fingerprint(layout) == _upgrade_journal.read(layout).wanted.fingerprint
+            assert running_fingerprint(layout) == upgrade_journal.read(layout).wanted.fingerprint
             Kubectl(cluster, "default").ok("get configmap precious")
 
 

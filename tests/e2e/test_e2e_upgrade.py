@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
 from tests.e2e.test_e2e_rootless import BECOME, USER, machine, why_not_rootless  # noqa: F401 - a fixture
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 from tests.support.steady_workload import SteadyWorkload

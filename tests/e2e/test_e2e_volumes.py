@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,

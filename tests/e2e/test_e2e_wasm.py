@@ -5,8 +5,8 @@ import struct
 
 import pytest
 
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.platform import Platform
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.platform import Platform
 from tests.support.clusters import needs_kubectl, needs_node, until
 from tests.support.wasmmodules import ENDLESS, call, data
 

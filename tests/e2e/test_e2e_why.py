@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.applications import BROKEN, HEALTHY, SHARED, obj
 from tests.support.clusters import KUBECTL, Kubectl, needs_kubectl, needs_node, until
 from tests.support.effort import LONG

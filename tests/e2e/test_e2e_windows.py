@@ -128,7 +128,7 @@ def test_a_sample_of_the_unit_tests(windows):
     """``python -m tests.support.wine -m pytest --portable`` runs them all."""
     platform_layer = sorted(wine.ROOT.glob("tests/unit/foundation/test_foundation_platform*.py"))
     sample = [str(file.relative_to(wine.ROOT)) for file in platform_layer]
-    sample += ["tests/unit/client/test_client_exec_plugin.py", "tests/unit/store/test_store_etcd_bugs.py"]
+    sample += ["tests/unit/client/test_client_exec_plugin.py", "tests/unit/etcd/test_store_etcd_bugs.py"]
     arguments = ["-q", "--portable", "--timeout=300", *sample]
     assert wine.relay(windows.command("python", "-m", "pytest", *arguments, folder=wine.CHECKOUT)) == 0
 

@@ -6,12 +6,12 @@ import socket
 import orjson
 import pytest
 
-from sextant.cluster.alertmanager.api import AlertmanagerClient
-from sextant.cluster.alertmanager.delivery import send_test_alert
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.alertmanager.api import AlertmanagerClient
+from sextant._cluster.alertmanager.delivery import send_test_alert
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.peers import needs_peer, peer
 from tests.support.waits import becomes
 

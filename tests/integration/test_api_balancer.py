@@ -7,31 +7,31 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from sextant.apiserver import store_health
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.cache.informer import SharedInformer
-from sextant.client.endpoint import client_for, connect
-from sextant.client.kubeconfig import load_file, single_user, write
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.balancer import component, servers
-from sextant.cluster.balancer.component import ApiBalancer, BalancerConfig
-from sextant.cluster.balancer.kubeconfigs import redirect_worker
-from sextant.cluster.balancer.servers import ServerList
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, SupervisorLock
-from sextant.cluster.systems import chosen
-from sextant.cluster.wiring.identity import write_kubeconfig
-from sextant.cluster.wiring.join import connected
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.store.local import local_engine
-from sextant.testing.ports import free_port
-from sextant.wire.http.server import TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._cluster.balancer import component, servers
+from sextant._cluster.balancer.component import ApiBalancer, BalancerConfig
+from sextant._cluster.balancer.kubeconfigs import redirect_worker
+from sextant._cluster.balancer.servers import ServerList
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, SupervisorLock
+from sextant._cluster.systems import chosen
+from sextant._cluster.wiring.identity import write_kubeconfig
+from sextant._cluster.wiring.join import connected
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.cache.informer import SharedInformer
+from sextant._shared.kube.client.endpoint import client_for, connect
+from sextant._shared.kube.client.kubeconfig import load_file, single_user, write
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.wire.http.server import TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver import store_health
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.testkit.ports import free_port
 from tests.support.faulty_network import proxy_to
 from tests.support.waits import becomes, until
 
@@ -196,7 +196,7 @@ async def test_a_clusters_own_servers_are_reached_without_the_proxy(cluster, tmp
     monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{free_port()}")
     for name in ("NO_PROXY", "no_proxy"):
         monkeypatch.delenv(name, raising=False)
-    monkeypatch.setattr("sextant.wire.http.proxies.is_loopback", lambda _: False)
+    monkeypatch.setattr("sextant._shared.wire.http.proxies.is_loopback", lambda _: False)
     balancer = component.ApiBalancer(msgspec.structs.replace(cluster.config, direct=True))
     async with running({"balancer": balancer}), connected(load_file(tmp_path / "admin").client_config()) as client:
         assert (await client.request("GET", "/version")).status == 200

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.apimachinery.admission import DeniedError, admission_rule
-from sextant.apimachinery.status import StatusError
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.apimachinery.admission import DeniedError, admission_rule
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 PAGE = Path(__file__).parents[2] / "docs/reference/extension-points.md"
 HERE = "/api/v1/namespaces/default"

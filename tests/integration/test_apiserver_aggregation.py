@@ -8,13 +8,13 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.pki.certificates import new_key
-from sextant.client import resources
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.controllers.bootstrap_tokens import detached_signature
-from sextant.wire.http.messages import Response, WebSocketResponse
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.wire.http.messages import Response, WebSocketResponse
+from sextant._systems.kubernetes.apiserver.pki.certificates import new_key
+from sextant._systems.kubernetes.controllers.bootstrap_tokens import detached_signature
 from tests.support.apiservers import bare_cluster, eventually, https_server
 
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"

@@ -5,8 +5,8 @@ import asyncio
 import orjson
 import pytest
 
-from sextant.client.resources import CONFIGMAPS, SECRETS
-from sextant.wire.http.messages import Response
+from sextant._shared.kube.client.resources import CONFIGMAPS, SECRETS
+from sextant._shared.wire.http.messages import Response
 from tests.support.apiservers import bare_cluster, https_server
 from tests.support.stalls import ignoring_stalls
 

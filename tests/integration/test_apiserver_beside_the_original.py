@@ -11,11 +11,11 @@ from collections import Counter
 import orjson
 import pytest
 
-from sextant.apimachinery.schema import compile_schema
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
-from sextant.foundation import yamlio
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import bare_cluster, eventually
 from tests.support.effort import scaled
 from tests.support.peers import SHARED_DATA, find_peer, needs_peer

@@ -5,11 +5,11 @@ Those that are known to cost more are named in docs/reference/apiserver.md.
 
 import pytest
 
-from sextant.apimachinery.cel import Budget, compile_expression
-from sextant.apimachinery.cel.evaluation import PER_CALL
-from sextant.apimachinery.cel.types import DYN
-from sextant.apimachinery.status import StatusError
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.kube.apimachinery.cel import Budget, compile_expression
+from sextant._shared.kube.apimachinery.cel.evaluation import PER_CALL
+from sextant._shared.kube.apimachinery.cel.types import DYN
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import CLOCK
 from tests.support.peers import find_peer, needs_peer
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, RESOURCEQUOTAS, ResourceType
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, RESOURCEQUOTAS, ResourceType
 from tests.support.apiservers import bare_cluster, eventually
 
 THINGS = ResourceType("example.com", "v1", "things", "Thing", namespaced=True)

@@ -7,14 +7,14 @@ import threading
 import orjson
 import pytest
 
-from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
-from sextant.apimachinery.field import Path
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.crd.rulechecks import check_definition
-from sextant.apiserver.crd.serving import CompiledVersion
-from sextant.apiserver.objects.cel_timeslices import run_in_slices
-from sextant.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
-from sextant.wire.http.messages import Response
+from sextant._shared.kube.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
+from sextant._shared.kube.apimachinery.field import Path
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.kubernetes.apiserver.crd.rulechecks import check_definition
+from sextant._systems.kubernetes.apiserver.crd.serving import CompiledVersion
+from sextant._systems.kubernetes.apiserver.objects.cel_timeslices import run_in_slices
 from tests.support.apiservers import CLOCK, bare_cluster, eventually, https_server
 
 TEXT, SHORT = {"type": "string"}, {"type": "string", "maxLength": 2}

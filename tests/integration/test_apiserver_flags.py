@@ -10,27 +10,27 @@ import orjson
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.audit.log import AuditConfig, AuditLog
-from sextant.apiserver.configfiles import read_section
-from sextant.apiserver.factory import CompleteApiServer
-from sextant.apiserver.flowcontrol.seats import RejectedError, SeatAllocator
-from sextant.apiserver.persistence.ciphers import EncryptionConfig
-from sextant.apiserver.pki.certificates import new_key
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.kubeapiserver.flags import Flags
-from sextant.cli.kubeapiserver.settings import systems
-from sextant.client.endpoint import connect
-from sextant.client.resources import CORE_EVENTS, NAMESPACES, NODES, PODS, SECRETS, SERVICES
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import RangeRequest
-from sextant.store.local import local_engine
-from sextant.testing.kube_apiserver import SEXTANT, admin_kubeconfig, flags_for, started
-from sextant.testing.ports import free_port
-from sextant.wire import jws
-from sextant.wire.http.messages import Response
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.resources import CORE_EVENTS, NAMESPACES, NODES, PODS, SECRETS, SERVICES
+from sextant._shared.wire import jws
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.etcd.engine import RangeRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.audit.log import AuditConfig, AuditLog
+from sextant._systems.kubernetes.apiserver.configfiles import read_section
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer
+from sextant._systems.kubernetes.apiserver.flowcontrol.seats import RejectedError, SeatAllocator
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import EncryptionConfig
+from sextant._systems.kubernetes.apiserver.pki.certificates import new_key
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.kubeapiserver.flags import Flags
+from sextant._tools.cli.kubeapiserver.settings import systems
+from sextant._tools.testkit.kube_apiserver import SEXTANT, admin_kubeconfig, flags_for, started
+from sextant._tools.testkit.ports import free_port
 from tests.support.apiservers import CLOCK, https_server
 
 pytestmark = pytest.mark.ci

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.apimachinery import fieldset
-from sextant.client import resources as r
-from sextant.client._apply.applier import Applier
-from sextant.client.discovery import Discovery
-from sextant.client.rest import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, WriteOptions
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.kube.apimachinery import fieldset
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.apply.applier import Applier
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.rest import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, WriteOptions
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.integration.test_apiserver_write_order import OLD_WIDGETS, WIDGETS, Webhook, define_widgets, named, refusal
 from tests.support.apiservers import bare_cluster, eventually, https_server
 from tests.support.peers import find_peer, needs_peer

@@ -10,11 +10,11 @@ import os
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.client import resources as r
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.client import resources as r
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.go_programs import built
 from tests.support.peers import find_peer, needs_peer
 

@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.go_programs import built
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]

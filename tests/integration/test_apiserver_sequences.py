@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from sextant.testing.kube_apiserver import SEXTANT
+from sextant._tools.testkit.kube_apiserver import SEXTANT
 from tests.support.peers import needs_peer, peer
 from tests.support.sequences.generator import round_of
 from tests.support.sequences.kinds import all_kinds

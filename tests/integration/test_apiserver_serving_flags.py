@@ -7,15 +7,15 @@ import click
 import orjson
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.webhooks._credentials import User, WebhookCredentials, read_credentials
-from sextant.cli.kubeapiserver import _host_address, settings
-from sextant.cli.kubeapiserver.flags import Flags
-from sextant.client.resources import PODS, RESOURCEQUOTAS, SECRETS
-from sextant.foundation.config import ConfigError
-from sextant.testing.kube_apiserver import flags_for
-from sextant.wire.http.messages import Response
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import PODS, RESOURCEQUOTAS, SECRETS
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.webhooks.credentials import User, WebhookCredentials, read_credentials
+from sextant._tools.cli.kubeapiserver import host_address, settings
+from sextant._tools.cli.kubeapiserver.flags import Flags
+from sextant._tools.testkit.kube_apiserver import flags_for
 from tests.integration.test_apiserver_flags import pod, serving
 from tests.support.apiservers import CLOCK, eventually, https_server
 from tests.support.waits import becomes
@@ -64,13 +64,13 @@ def test_the_address_is_detected_unless_given(tmp_path, monkeypatch, flag, addre
 
 
 def test_the_address_is_a_global_one_of_the_default_route(tmp_path, monkeypatch):
-    monkeypatch.setattr(_host_address, "_TABLES", tmp_path)
+    monkeypatch.setattr(host_address, "_TABLES", tmp_path)
     (tmp_path / "route").write_text("".join(f"{link} 00000000 0 3 0 0 0 00000000\n" for link in ("absent", "lo")))
     (tmp_path / "ipv6_route").write_text("20010db8 40 near\n0 00 up\n")
     links = {"2001:db8::1": "near", "fe80::1": "up", "2001:db8::2": "up"}
     (tmp_path / "if_inet6").write_text("".join(f"{int(ip_address(ip)):x} 02 {link}\n" for ip, link in links.items()))
-    assert [str(address) for address in _host_address._ipv4()] == ["127.0.0.1"]
-    assert (_host_address.host_address(4), _host_address.host_address(6)) == (None, ip_address("2001:db8::2"))
+    assert [str(address) for address in host_address._ipv4()] == ["127.0.0.1"]
+    assert (host_address.host_address(4), host_address.host_address(6)) == (None, ip_address("2001:db8::2"))
 
 
 async def test_requests_past_the_limit_are_refused_without_priority_and_fairness(tmp_path, monkeypatch):

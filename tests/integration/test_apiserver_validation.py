@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.client.resources import SERVICEACCOUNTS
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.kube.client.resources import SERVICEACCOUNTS
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import bare_cluster, eventually
 from tests.support.peers import needs_peer, peer
 from tests.support.validation import disagreements

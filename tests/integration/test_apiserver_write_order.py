@@ -5,11 +5,11 @@ import base64
 import orjson
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.rest import APPLY_PATCH, DeleteOptions
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
-from sextant.wire.http.messages import Response
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import APPLY_PATCH, DeleteOptions
+from sextant._shared.wire.http.messages import Response
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import bare_cluster, eventually, https_server
 from tests.support.peers import find_peer, needs_peer
 

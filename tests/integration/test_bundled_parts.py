@@ -8,43 +8,43 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.addons.admissionpolicy.kinds import AdmissionPolicy
-from sextant.addons.inference.kserve.kind import InferenceService
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
-from sextant.addons.pipelines.model.kinds import definition as pipelines_definition
-from sextant.api import bundled
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver._migrations.steps import STAMP
-from sextant.cli.commands.crds import crds
-from sextant.client import resources
-from sextant.client.controller.custom import definition_of
-from sextant.client.controller.operator import install_definitions
-from sextant.client.discovery import Discovery, RESTMapper
-from sextant.client.endpoint import client_for
-from sextant.client.lookup import find
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, SERVICES, ResourceType
-from sextant.client.rest import WriteOptions
-from sextant.cluster.installed import installed
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.wiring.controlplane import control_plane_stages
-from sextant.foundation import yamlio
-from sextant.foundation.assembly import assemble
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.errors import flatten
-from sextant.foundation.lifecycle import running
-from sextant.mesh.kubernetes.definitions import define
-from sextant.mesh.model.ingress import served_ingresses
-from sextant.mesh.model.ingress_tls import certificates
-from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
-from sextant.store.engine import DeleteRangeRequest
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.addons.admissionpolicy.kinds import AdmissionPolicy
+from sextant._cluster.addons.inference.kserve.kind import InferenceService
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS, TASKS
+from sextant._cluster.addons.pipelines.model.kinds import definition as pipelines_definition
+from sextant._cluster.installed import installed
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, load_settings, save_settings
+from sextant._cluster.wiring.controlplane import control_plane_stages
+from sextant._shared.foundation.assembly import assemble
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.errors import flatten
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.controller.custom import definition_of
+from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.discovery import Discovery, RESTMapper
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, SERVICES, ResourceType
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._shared.kube.kinds import bundled
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.etcd.engine import DeleteRangeRequest
+from sextant._systems.kubernetes.apiserver.migrations.steps import STAMP
+from sextant._systems.mesh.kubernetes.definitions import define
+from sextant._systems.mesh.model.ingress import served_ingresses
+from sextant._systems.mesh.model.ingress_tls import certificates
+from sextant._systems.mesh.model.kinds import CUSTOM_KINDS, definitions
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
+from sextant._tools.cli.commands.crds import crds
+from sextant._tools.testkit.ports import free_port
 from tests.support.cli_runner import CliRunner
 from tests.support.ingresses import annotated, certificate, ingress, ingress_class
 from tests.support.meshes import world_of
@@ -223,7 +223,9 @@ async def test_the_mesh_does_not_take_a_failed_discovery_for_absent_kinds(monkey
     async def mapper():
         return RESTMapper(failed_groups={"security.istio.io/v1": "stale"})
 
-    monkeypatch.setattr("sextant.mesh.kubernetes.definitions.Discovery", lambda _client: SimpleNamespace(mapper=mapper))
+    monkeypatch.setattr(
+        "sextant._systems.mesh.kubernetes.definitions.Discovery", lambda _client: SimpleNamespace(mapper=mapper)
+    )
     with pytest.raises(TransportError, match="security"):
         await define(None, installs=False)
 
@@ -290,7 +292,7 @@ async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, relea
 
 
 async def test_the_pipelines_system_ends_when_tekton_is_installed(up, monkeypatch):
-    monkeypatch.setattr("sextant.addons.pipelines.controller.DEFINITION_CHECK_SECONDS", 0.01, raising=False)
+    monkeypatch.setattr("sextant._cluster.addons.pipelines.controller.DEFINITION_CHECK_SECONDS", 0.01, raising=False)
 
     async def install_tekton(cluster):
         async with running({"pipelines": Pipelines(cluster.system("pipelines"), PipelinesConfig(webhook_port=0))}):
@@ -415,7 +417,7 @@ async def test_the_disabled_ingress_gateway_is_removed_and_comes_back(up):
 
 
 async def test_a_joined_node_follows_but_keeps_a_pod_network_that_is_set_up(up, tmp_path, monkeypatch):
-    from sextant.cluster.supervision import followed_parts
+    from sextant._cluster.supervision import followed_parts
 
     worker = Layout(tmp_path / "worker").create()
     save_settings(worker, ClusterSettings(joined="https://192.0.2.1:6443", disabled=("servicelb",)))
@@ -489,7 +491,7 @@ async def test_the_disabled_load_balancer_takes_back_only_its_own_addresses(up):
 
 @pytest.mark.parametrize(("system", "kind"), [("inference", InferenceService), ("policies", AdmissionPolicy)])
 async def test_an_add_on_stores_no_crd_and_leaves_a_users_alone(up, system, kind):
-    from sextant.client.controller.bundled import BundledOperator
+    from sextant._shared.kube.client.controller.bundled import BundledOperator
 
     async def reconcile(_obj, _context):
         """Do nothing."""

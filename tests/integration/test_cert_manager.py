@@ -8,24 +8,25 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.cache.factory import InformerFactory
-from sextant.client.discovery import Discovery, UnknownResourceError
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
-from sextant.foundation.clock import SystemClock
-from sextant.simulation._cert_manager.api import CERTIFICATES, ISSUERS
-from sextant.testing.background import BackgroundCluster
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
-from sextant.testing.envtest import control_plane
-from sextant.testing.envtest._interference import Interference
-from sextant.testing.manifests import apply_object
-from sextant.testing.options import SessionOptions
-from sextant.testing.ports import free_port
-from sextant.testing.report import summarize
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.discovery import Discovery, UnknownResourceError
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.simulation.cert_manager.api import CERTIFICATES, ISSUERS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
+from sextant._tools.testkit.background import BackgroundCluster
+from sextant._tools.testkit.envtest import control_plane
+from sextant._tools.testkit.envtest.interference import Interference
+from sextant._tools.testkit.manifests import apply_object
+from sextant._tools.testkit.options import SessionOptions
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.report import summarize
 from tests.support.waits import until
 
 pytestmark = pytest.mark.ci

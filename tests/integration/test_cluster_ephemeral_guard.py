@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._ephemeral import cluster
-from sextant.cluster.layout import Layout
-from sextant.cluster.rootless.support import why_isolated
-from sextant.foundation._children.processes import temporary_directory
-from sextant.foundation._reporting import CommandError
-from sextant.foundation.cgroups import CgroupTree
+from sextant._cluster.ephemeral import cluster
+from sextant._cluster.layout import Layout
+from sextant._cluster.rootless.support import why_isolated
+from sextant._shared.foundation.children.processes import temporary_directory
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.reporting import CommandError
 from tests.support.clusters import needs_node
 from tests.support.effort import long_test
 
@@ -69,7 +69,7 @@ async def test_a_proxy_on_the_machines_loopback_is_reached(layout, monkeypatch):
 
 ASK_STUB_RESOLVER = """
 import os, pathlib, socket, sys
-from sextant.cluster._ephemeral import cluster
+from sextant._cluster.ephemeral import cluster
 resolver = socket.socket(type=socket.SOCK_DGRAM)
 resolver.bind(("127.0.0.53", 53))
 resolver.settimeout(30)

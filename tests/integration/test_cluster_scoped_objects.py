@@ -2,8 +2,8 @@
 
 import orjson
 
-from sextant.client.resources import CLUSTERROLES, NAMESPACES
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.client.resources import CLUSTERROLES, NAMESPACES
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 WRITES = [
     ("POST", "a", "application/json"),

@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.confinement.objects import model_paths, module_paths
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.confinement.objects import model_paths, module_paths
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 
 async def test_only_allowed_paths_are_granted_before_the_kinds_are_defined():

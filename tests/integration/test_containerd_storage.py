@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.foundation.programs import run_program
-from sextant.foundation.registry import Factory, Registry
-from sextant.images.content import ContentStore
-from sextant.images.errors import VerificationError
-from sextant.images.oci.layout import FileEntry, write_layer
-from sextant.images.oci.manifest import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.programs import run_program
+from sextant._shared.foundation.registry import Factory, Registry
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import VerificationError
+from sextant._shared.images.oci.layout import FileEntry, write_layer
+from sextant._shared.images.oci.manifest import (
     DOCKER_LAYER,
     OCI_CONFIG,
     OCI_LAYER,
@@ -30,17 +30,17 @@ from sextant.images.oci.manifest import (
     parse_manifest,
     write_manifest,
 )
-from sextant.images.oci.platform import host_platform
-from sextant.runtime._containerd.mounting import mount_all
-from sextant.runtime._containerd.protocol import SCHEMA, pack, unpack
-from sextant.runtime._containerd.records import Records
-from sextant.runtime.config import ImageSharing
-from sextant.runtime.image.archive import import_index
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.server import RuntimeServer
-from sextant.runtime.system.mounts import mount_points, unmount
-from sextant.wire.grpc import GrpcChannel, GrpcError
-from sextant.wire.grpc.stubs import Stub
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError
+from sextant._shared.wire.grpc.stubs import Stub
+from sextant._systems.containers.runtime.config import ImageSharing
+from sextant._systems.containers.runtime.containerd.mounting import mount_all
+from sextant._systems.containers.runtime.containerd.protocol import SCHEMA, pack, unpack
+from sextant._systems.containers.runtime.containerd.records import Records
+from sextant._systems.containers.runtime.image.archive import import_index
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.server import RuntimeServer
+from sextant._systems.containers.runtime.system.mounts import mount_points, unmount
 from tests.support.peers import peer
 from tests.support.registry_mocks import mock_registry
 from tests.support.runtimes import Cri, config_for, needs_containers
@@ -56,12 +56,12 @@ ROOT = {"containerd.io/gc.root": "yes"}
 STALLING_DAEMON = """
 import asyncio, sys
 from pathlib import Path
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.net.bridge import BridgeConfig
-from sextant.runtime.server import RuntimeServer
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.containers.runtime.config import RuntimeConfig
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig
+from sextant._systems.containers.runtime.server import RuntimeServer
 
 async def unpack_and_stall(*arguments, unpack=ImageStore.unpack_layers):
     await unpack(*arguments)
@@ -72,7 +72,7 @@ async def main():
     ImageStore.unpack_layers = unpack_and_stall
     config = RuntimeConfig(Path(sys.argv[1]), network=BridgeConfig(sys.argv[2], sys.argv[3]))
     async with running({"runtime": RuntimeServer(config, SystemClock())}):
-        print("loaded:", "sextant.runtime._containerd.protocol" in sys.modules, flush=True)
+        print("loaded:", "sextant._systems.containers.runtime.containerd.protocol" in sys.modules, flush=True)
         await asyncio.Event().wait()
 
 asyncio.run(main())

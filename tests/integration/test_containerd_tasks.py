@@ -10,12 +10,12 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.runtime._containerd.execution.specs import pack_spec
-from sextant.runtime._containerd.protocol import CGROUPS, SCHEMA, pack
-from sextant.runtime.tasks.monitor_link import running_monitors
-from sextant.wire.grpc import GrpcError
-from sextant.wire.grpc.client import GrpcChannel
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.wire.grpc import GrpcError
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._systems.containers.runtime.containerd.execution.specs import pack_spec
+from sextant._systems.containers.runtime.containerd.protocol import CGROUPS, SCHEMA, pack
+from sextant._systems.containers.runtime.tasks.monitor_link import running_monitors
 from tests.integration.test_runtime_restart import Daemon
 from tests.support.runtimes import config_for, needs_containers, runtime
 from tests.support.waits import becomes, until

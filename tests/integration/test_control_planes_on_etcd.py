@@ -8,12 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import TransportError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster
 from tests.support.etcd_servers import etcd_server, needs_etcd
 from tests.support.waits import becomes

@@ -4,10 +4,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from sextant.client.resources import CORE_EVENTS, CRONJOBS, JOBS
-from sextant.controllers.cronjob.planning import active_references
-from sextant.controllers.ownership import controller_reference
-from sextant.foundation.clock import VirtualClock
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.client.resources import CORE_EVENTS, CRONJOBS, JOBS
+from sextant._systems.kubernetes.controllers.cronjob.planning import active_references
+from sextant._systems.kubernetes.controllers.ownership import controller_reference
 from tests.support.simulation import by_name, create, job, simulated
 
 HOUR = 3600

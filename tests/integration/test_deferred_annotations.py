@@ -4,11 +4,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from sextant.client.controller.operator import _check_signature
-from sextant.metrics.functions import vector_function
-from sextant.telemetry.component import Signal
-from sextant.telemetry.pdata.items import Span
-from sextant.telemetry.processors.python.processor import check_parameter
+from sextant._shared.kube.client.controller.operator import _check_signature
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.pdata.items import Span
+from sextant._systems.collector.processors.python.processor import check_parameter
+from sextant._systems.prometheus.functions import vector_function
 
 if TYPE_CHECKING:
     from decimal import Decimal

@@ -3,26 +3,26 @@
 import pytest
 import yaml
 
-from sextant.apimachinery.status import failure
-from sextant.cli.kubectl.changes import ChangesRequest, print_changes
-from sextant.cli.kubectl.session import Session
-from sextant.cli.kubectl.why import WhyRequest, explain
-from sextant.client.discovery import Discovery
-from sextant.client.resources import DEPLOYMENTS, PODS, SECRETS
-from sextant.client.rest import RestClient
-from sextant.console.web.findings import Diagnoses, _installed_rules
-from sextant.dev._pipeline.failures import diagnosis_lines
-from sextant.foundation.lifecycle import running
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.formats import FORMATS
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.source import read_only, read_snapshot
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec
-from sextant.simulation.outcomes import PodRule
-from sextant.store.local import local_engine
-from sextant.testing.report import summarize
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import failure
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import DEPLOYMENTS, PODS, SECRETS
+from sextant._shared.kube.client.rest import RestClient
+from sextant._systems.etcd.local import local_engine
+from sextant._tools.cli.kubectl.changes import ChangesRequest, print_changes
+from sextant._tools.cli.kubectl.session import Session
+from sextant._tools.cli.kubectl.why import WhyRequest, explain
+from sextant._tools.console.web.findings import Diagnoses, _installed_rules
+from sextant._tools.dev.pipeline.failures import diagnosis_lines
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.formats import FORMATS
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
+from sextant._tools.simulation.outcomes import PodRule
+from sextant._tools.testkit.report import summarize
 from tests.support.apiservers import CLOCK
 from tests.support.applications import obj, workload
 from tests.support.peers import needs_peer
@@ -38,9 +38,7 @@ PLANTED = workload(
     image="failing", env=env(DB_PASSWORD_PROD=f"v{HIDDEN}", DATABASE=URL), args=["--password", f"a{HIDDEN}"]
 )
 PLUGIN = """
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.rule import diagnosis_rule
-from sextant.console.diagnosis.snapshot import Snapshot
+from sextant.why import Finding, ObjectRef, Snapshot, diagnosis_rule
 
 @diagnosis_rule
 def licence(snapshot: Snapshot):

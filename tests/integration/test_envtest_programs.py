@@ -7,7 +7,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from sextant.testing.envtest import etcd
+from sextant._tools.testkit.envtest import etcd
 
 
 @pytest.mark.parametrize(
@@ -28,8 +28,8 @@ def test_etcd_answers_only_its_health_check(path, status, text):
 @pytest.mark.parametrize(
     ("module", "costly"),
     [
-        ("sextant.testing.envtest.etcd", "http.server"),
-        pytest.param("sextant.testing.report", "sextant._diagnosis.rules", marks=pytest.mark.long),
+        ("sextant._tools.testkit.envtest.etcd", "http.server"),
+        pytest.param("sextant._tools.testkit.report", "sextant._tools.diagnosis.rules", marks=pytest.mark.long),
     ],
 )
 def test_costly_modules_are_not_loaded(module, costly):

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, SERVICEACCOUNTS, ResourceType
-from sextant.client.rest import Selection
-from sextant.extension import ExtensionServer, Mounted
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
-from sextant.wire.tls import ClientTLS
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, SERVICEACCOUNTS, ResourceType
+from sextant._shared.kube.client.rest import Selection
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._shared.wire.tls import ClientTLS
+from sextant._systems.kubernetes.extension import ExtensionServer, Mounted
 from tests.support.apiservers import bare_cluster, eventually
 
 EXAMPLE = Path(__file__).parents[2] / "examples/03-extension-apiserver/notes_server.py"

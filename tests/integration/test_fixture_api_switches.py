@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.foundation.config import ConfigError
-from sextant.testing.background import BackgroundCluster
+from sextant._shared.foundation.config import ConfigError
+from sextant._tools.testkit.background import BackgroundCluster
 
 
 @pytest.mark.long

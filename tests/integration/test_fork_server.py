@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import sextant
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster, until
 from tests.support.fork_servers import COLD, Commands, state_of
 
@@ -229,7 +229,7 @@ def test_after_an_upgrade_commands_run_the_new_code_and_running_ones_go_on(tmp_p
     with cluster_in(tmp_path, ["env", f"PYTHONPATH={package.parent}"]) as commands:
         commands.warm_up()
         with watching(commands, {}) as client:
-            module = package / "cli/commands/get.py"
+            module = package / "_tools/cli/commands/get.py"
             module.write_text(module.read_text().replace("Show one or many", "The new build shows"))
             assert "The new build shows" in commands.run("get --help").out
             assert not commands.was_warm

@@ -21,7 +21,7 @@ def run(tmp_path):
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
         return subprocess.run(command, cwd=tmp_path, env=environment | variables, check=True, **options).stdout
 
-    server = [sys.executable, "-P", "-m", "sextant.cli._fork_server.server", tmp_path / "run"]
+    server = [sys.executable, "-P", "-m", "sextant._tools.cli.fork_server.server", tmp_path / "run"]
     with subprocess.Popen(server, stdin=subprocess.PIPE, env=environment):  # it ends with its input
         until((tmp_path / "run/commands.sock").exists, what="the server listens")
         yield run

@@ -12,27 +12,27 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from sextant.apiserver.persistence.ciphers import read_encryption_config
-from sextant.cli.commands.member import member as member_command
-from sextant.cli.commands.status import status as status_command
-from sextant.cluster.ha import _following, founding, programs
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.ha.member import Member, client_url, has_data, require_member, save_member
-from sextant.cluster.ha.membership import connect_etcd, status_of
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.snapshots import _on_etcd, catalog
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.supervision import waiting
-from sextant.cluster.supervision.archives import Manifest
-from sextant.cluster.supervision.readiness import NotReadyError
-from sextant.cluster.supervision.snapshot_lock import locked
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation import yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest, StoreError
-from sextant.store.local import local_engine
+from sextant._cluster.ha import following, founding, programs
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.ha.member import Member, client_url, has_data, require_member, save_member
+from sextant._cluster.ha.membership import connect_etcd, status_of
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.snapshots import catalog, on_etcd
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.supervision import waiting
+from sextant._cluster.supervision.archives import Manifest
+from sextant._cluster.supervision.readiness import NotReadyError
+from sextant._cluster.supervision.snapshot_lock import locked
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest, StoreError
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import read_encryption_config
+from sextant._tools.cli.commands.member import member as member_command
+from sextant._tools.cli.commands.status import status as status_command
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import until
 from tests.support.etcd_servers import Server, needs_etcd, needs_etcdctl
@@ -96,8 +96,8 @@ class Machine:
         return locked(self.layout, waits=False)
 
     def follow(self):
-        asyncio.run(_following.await_invitation(self.layout, SystemClock(), self.server.kill, self.try_lock))
-        asyncio.run(_following.follow_invitation(self.layout))
+        asyncio.run(following.await_invitation(self.layout, SystemClock(), self.server.kill, self.try_lock))
+        asyncio.run(following.follow_invitation(self.layout))
         assert not has_data(self.layout)
 
     def run(self, command, *arguments):
@@ -134,9 +134,9 @@ def machines(tmp_path, monkeypatch):
     EtcdPKI(first.layout).ensure_member(first.address)
     for other in others:
         shutil.copytree(first.layout.etcd_pki, other.layout.etcd_pki, ignore=shutil.ignore_patterns("member.*"))
-    monkeypatch.setattr(_on_etcd, "supervisor_pid", lambda _: 1)
-    monkeypatch.setattr(_on_etcd, "published", AsyncMock(return_value=addresses))
-    monkeypatch.setattr(_on_etcd.pausing, "paused", lambda _: contextlib.nullcontext(first.server.kill()))
+    monkeypatch.setattr(on_etcd, "supervisor_pid", lambda _: 1)
+    monkeypatch.setattr(on_etcd, "published", AsyncMock(return_value=addresses))
+    monkeypatch.setattr(on_etcd.pausing, "paused", lambda _: contextlib.nullcontext(first.server.kill()))
     try:
         start(made, "--initial-cluster-state=new")
         yield made
@@ -162,7 +162,7 @@ def test_a_member_that_was_off_is_named_and_takes_no_writes_with_the_other(machi
     assert "cp3 could not be reached" in told
     assert "no PersistentVolume pvc-elsewhere" in told
     with pytest.raises(catalog.SnapshotError, match="cp1 has begun a restore"):
-        asyncio.run(_on_etcd._require_followers(second.layout, require_member(second.layout)))
+        asyncio.run(on_etcd._require_followers(second.layout, require_member(second.layout)))
 
     start([first])
     assert first.accepts_writes()
@@ -177,7 +177,7 @@ def test_a_member_that_was_off_is_named_and_takes_no_writes_with_the_other(machi
 
 @pytest.mark.parametrize(
     ("module", "step", "is_committed"),
-    [(_on_etcd, "export_stopped", False), (founding, "retire_data", False), (founding, "save_member", True)],
+    [(on_etcd, "export_stopped", False), (founding, "retire_data", False), (founding, "save_member", True)],
 )
 def test_after_a_kill_the_fence_stays_exactly_if_the_data_was_replaced(
     machines, monkeypatch, module, step, is_committed
@@ -185,22 +185,22 @@ def test_after_a_kill_the_fence_stays_exactly_if_the_data_was_replaced(
     first, second, _ = machines
     with monkeypatch.context() as killed:
         killed.setattr(module, step, die)
-        killed.setattr(_following, "_lift_fence", die)
+        killed.setattr(following, "_lift_fence", die)
         with pytest.raises(SystemExit):
             restore_snapshot(first.layout, "earlier", print)
     start([first])
     with locked(first.layout):  # as by a restore that still runs
-        asyncio.run(_following.lift_abandoned_fence(first.layout, first.try_lock))
+        asyncio.run(following.lift_abandoned_fence(first.layout, first.try_lock))
     assert not second.accepts_writes()
-    asyncio.run(_following.lift_abandoned_fence(first.layout, first.try_lock))
+    asyncio.run(following.lift_abandoned_fence(first.layout, first.try_lock))
     assert second.accepts_writes() != is_committed
     assert bool(first.ask("get", MAPS + b"saved")) == is_committed
-    assert asyncio.run(_following.is_following(second.layout)) == is_committed
+    assert asyncio.run(following.is_following(second.layout)) == is_committed
 
 
 def test_a_restore_that_fails_lifts_its_own_alarm_and_no_other(machines, monkeypatch):
     first, second, _ = machines
-    monkeypatch.setattr(_on_etcd.pausing, "paused", die)
+    monkeypatch.setattr(on_etcd.pausing, "paused", die)
     for is_corrupt in (False, True):
         if is_corrupt:
             own = asyncio.run(status_of(first.layout, first.address)).id

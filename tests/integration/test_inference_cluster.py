@@ -7,17 +7,17 @@ from contextlib import AsyncExitStack
 import bcrypt
 import pytest
 
-from sextant.addons.inference.kserve.kind import InferenceService
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.controller.custom import definition_of
-from sextant.cluster.bundled.component import BundledConfig, BundledObjects
-from sextant.foundation.lifecycle import running
-from sextant.images.artifacts import push_artifact
-from sextant.images.oci.documents import to_base64
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.access import Access, parse_docker_config
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.inference.kserve.kind import InferenceService
+from sextant._cluster.bundled.component import BundledConfig, BundledObjects
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.artifacts import push_artifact
+from sextant._shared.images.oci.documents import to_base64
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.access import Access, parse_docker_config
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.custom import definition_of
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support import registries
 from tests.support.egress import allow
 from tests.support.onnxmodels import factor_of, put, question, serving, times

@@ -9,18 +9,18 @@ from urllib.parse import unquote
 import msgspec
 import pytest
 
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.kserve.archives import unpack
-from sextant.addons.inference.kserve.kind import InferenceService, Predictor
-from sextant.addons.inference.kserve.storage import Storage
-from sextant.client.controller.custom import definition_of
-from sextant.client.controller.operator import install_definitions
-from sextant.client.resources import CORE_EVENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from sextant.cluster.confinement.objects import model_paths
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.kserve.archives import unpack
+from sextant._cluster.addons.inference.kserve.kind import InferenceService, Predictor
+from sextant._cluster.addons.inference.kserve.storage import Storage
+from sextant._cluster.confinement.objects import model_paths
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.controller.custom import definition_of
+from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.resources import CORE_EVENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.onnxmodels import factor_of, put, serving, times
 from tests.support.waits import becomes

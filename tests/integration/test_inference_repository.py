@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.messages import message
-from sextant.addons.inference.protocol.grpc import SERVICE
-from sextant.wire.grpc.client import GrpcChannel
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.messages import message
+from sextant._cluster.addons.inference.protocol.grpc import SERVICE
+from sextant._shared.wire.grpc.client import GrpcChannel
 from tests.support.onnxmodels import factor_of, factors, metric, model, put, question, serving, times, times_external
 from tests.support.waits import becomes
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.addons.inference.config import Source
-from sextant.addons.inference.messages import message
-from sextant.addons.inference.protocol.grpc import SERVICE
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError, Status
+from sextant._cluster.addons.inference.config import Source
+from sextant._cluster.addons.inference.messages import message
+from sextant._cluster.addons.inference.protocol.grpc import SERVICE
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError, Status
 from tests.support.onnxmodels import echo, factor_of, put, question, serving, times
 from tests.support.peers import PEERS
 from tests.support.waits import becomes

@@ -10,11 +10,11 @@ import sys
 import numpy as np
 import pytest
 
-from sextant.addons.inference.config import Source, Stage
-from sextant.addons.inference.stage import load_stage
-from sextant.addons.inference.wasi_nn import HOST_FUNCTIONS, NeuralGuest
-from sextant.wasm.errors import WasmError
-from sextant.wasm.guest import Limits, Module
+from sextant._cluster.addons.inference.config import Source, Stage
+from sextant._cluster.addons.inference.stage import load_stage
+from sextant._cluster.addons.inference.wasi_nn import HOST_FUNCTIONS, NeuralGuest
+from sextant._shared.wasm.errors import WasmError
+from sextant._shared.wasm.guest import Limits, Module
 from tests.support.onnxmodels import echo, factor_of, metric, put, serving, times
 from tests.support.waits import becomes
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data

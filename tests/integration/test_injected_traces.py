@@ -3,12 +3,12 @@
 import orjson
 import pytest
 
-from sextant._diagnosis.collector import collect
-from sextant.apimachinery.status import StatusError
-from sextant.client.stored_telemetry import CLUSTER_EXPLORER, search
-from sextant.foundation.clock import SystemClock
-from sextant.telemetry.component import Signal
-from sextant.testing.telemetry_data import payload
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.stored_telemetry import CLUSTER_EXPLORER, search
+from sextant._systems.collector.component import Signal
+from sextant._tools.diagnosis.collector import collect
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support import pod_output
 
 INJECTED, OWN = "1" * 32, "2" * 32

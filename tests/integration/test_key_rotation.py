@@ -12,30 +12,30 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from cryptography import x509
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.pki.certificates import new_authority, renewed_authority
-from sextant.cli.commands.certs import certs
-from sextant.client.kubeconfig import ClientConfig, load_file
-from sextant.client.resources import SECRETS, SELFSUBJECTACCESSREVIEWS, SERVICEACCOUNTS
-from sextant.cluster._bootstrap_tokens import create_token
-from sextant.cluster._keys import journal
-from sextant.cluster._keys.distribution import newer_bundle
-from sextant.cluster.bundled._node_routes import serve_ca_bundle
-from sextant.cluster.ha import shared_keys
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.ha.member import Member, save_member
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.snapshots import catalog
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.supervision.archives import Manifest
-from sextant.cluster.wiring import join as joining
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.cluster.wiring.join import _follow_authority, connected, enrol
-from sextant.foundation.clock import SystemClock
-from sextant.node.machine.tls_bootstrap import pin_of
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.bootstrap_tokens import create_token
+from sextant._cluster.bundled.node_routes import serve_ca_bundle
+from sextant._cluster.ha import shared_keys
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.ha.member import Member, save_member
+from sextant._cluster.keys import journal
+from sextant._cluster.keys.distribution import newer_bundle
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.snapshots import catalog
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.supervision.archives import Manifest
+from sextant._cluster.wiring import join as joining
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._cluster.wiring.join import _follow_authority, connected, enrol
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.kubeconfig import ClientConfig, load_file
+from sextant._shared.kube.client.resources import SECRETS, SELFSUBJECTACCESSREVIEWS, SERVICEACCOUNTS
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.kubernetes.apiserver.pki.certificates import new_authority, renewed_authority
+from sextant._systems.kubernetes.node.machine.tls_bootstrap import pin_of
+from sextant._tools.cli.commands.certs import certs
+from sextant._tools.testkit.ports import free_port
 from tests.support.apiservers import bare_cluster
 from tests.support.cli_runner import CliRunner
 from tests.support.etcd_servers import etcd_server, needs_etcd

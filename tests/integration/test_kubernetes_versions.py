@@ -6,13 +6,14 @@ import sys
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import DEPLOYMENTS, NODES, PODS
-from sextant.client.rest import STRATEGIC_PATCH
-from sextant.controllers.pods import is_ready
-from sextant.plan.rehearsal import rehearsal
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant._shared.kube.client.rest import STRATEGIC_PATCH
+from sextant._systems.kubernetes.controllers.pods import is_ready
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import eventually
 from tests.support.peers import needs_peer, peer
 from tests.support.plans import apply, deployment, manifest, service, snapshot_of
@@ -50,7 +51,7 @@ def test_workloads_roll_out_and_are_collected_in_the_oldest_version(cluster):
 
 SUITE = """
 import asyncio, os, pathlib
-from sextant.testing.kube_apiserver import Commands, started
+from sextant._tools.testkit.kube_apiserver import Commands, started
 
 async def main():
     commands = Commands([os.environ["TEST_ASSET_KUBE_APISERVER"]], [os.environ["TEST_ASSET_ETCD"]])

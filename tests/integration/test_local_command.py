@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation._children.reaper import parents
+from sextant._shared.foundation.children.reaper import parents
 from tests.support.clusters import until
 from tests.support.greeter import manager
 from tests.support.peers import needs_peer

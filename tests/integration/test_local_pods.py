@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from sextant.client._apply.manifests import fetch_manifests
-from sextant.client.resources import CONFIGMAPS, CORE_EVENTS, PODS
-from sextant.explore.faults import parse_fault
-from sextant.explore.run import RunSpec, execute
-from sextant.foundation.clock import SystemClock
-from sextant.simulation._local import pods
-from sextant.simulation._local.network import PodNetwork
-from sextant.simulation._local.programs import LocalProgram
-from sextant.simulation.outcomes import PodRule
-from sextant.testing.session import SessionOptions, session
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.apply.manifests import fetch_manifests
+from sextant._shared.kube.client.resources import CONFIGMAPS, CORE_EVENTS, PODS
+from sextant._tools.explore.faults import parse_fault
+from sextant._tools.explore.run import RunSpec, execute
+from sextant._tools.simulation.local import pods
+from sextant._tools.simulation.local.network import PodNetwork
+from sextant._tools.simulation.local.programs import LocalProgram
+from sextant._tools.simulation.outcomes import PodRule
+from sextant._tools.testkit.session import SessionOptions, session
 from tests.support.greeter import manager
 from tests.support.peers import needs_peer
 

@@ -9,22 +9,22 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.main import main
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import SECRETS
-from sextant.cluster._stores import open_data_directory
-from sextant.cluster.installed import installed
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings
-from sextant.cluster.wiring.controlplane import control_plane_stages
-from sextant.cluster.wiring.join import connected
-from sextant.foundation.assembly import assemble
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError, one_sentence
-from sextant.foundation.lifecycle import running
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.ca.storage import load_authority
-from sextant.testing.ports import free_port
+from sextant._cluster.installed import installed
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import load_settings
+from sextant._cluster.stores import open_data_directory
+from sextant._cluster.wiring.controlplane import control_plane_stages
+from sextant._cluster.wiring.join import connected
+from sextant._shared.foundation.assembly import assemble
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError, one_sentence
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import SECRETS
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.ca.storage import load_authority
+from sextant._tools.cli.main import main
+from sextant._tools.testkit.ports import free_port
 from tests.support.archives import ENCRYPTION
 from tests.support.clusters import Cluster
 
@@ -97,7 +97,7 @@ async def start(layout, original):
 
 def test_each_file_is_lost_in_turn(original, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _descriptor: None)
-    monkeypatch.setattr("sextant.cluster.supervision.backups.done_as_root", lambda *_: False)
+    monkeypatch.setattr("sextant._cluster.supervision.backups.done_as_root", lambda *_: False)
     archive = tmp_path / "backup.tar"
     refused, warned = set(), set()
     names = sampled_files(original)

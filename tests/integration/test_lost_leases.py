@@ -4,17 +4,17 @@ import asyncio
 
 import pytest
 
-from sextant.client.leaderelection import LeaderElector, LeadershipLostError, LeaseSettings
-from sextant.client.resources import CONFIGMAPS, LEASES, NODES, PODS, REPLICASETS
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.controlplane import control_plane_stages
-from sextant.controllers.context import ControllersConfig
-from sextant.controllers.manager import ControllerManager
-from sextant.foundation.lifecycle import running
-from sextant.scheduler.config.file import read_configuration
-from sextant.scheduler.server import Scheduler, SchedulerConfig
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.controlplane import control_plane_stages
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.leaderelection import LeaderElector, LeadershipLostError, LeaseSettings
+from sextant._shared.kube.client.resources import CONFIGMAPS, LEASES, NODES, PODS, REPLICASETS
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.kubernetes.controllers.context import ControllersConfig
+from sextant._systems.kubernetes.controllers.manager import ControllerManager
+from sextant._systems.kubernetes.scheduler.config.file import read_configuration
+from sextant._systems.kubernetes.scheduler.server import Scheduler, SchedulerConfig
 from tests.support.apiservers import CLOCK, bare_cluster
 from tests.support.waits import becomes, until
 

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import pytest
 
-from sextant.metrics.remote.compression import pack
-from sextant.metrics.web._federation.encoders import Sample, TextEncoder, format_float
-from sextant.metrics.web.result_json import histogram_document
-from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.prompb import V1, V2
+from sextant._shared.promlib.model.histogram import Histogram
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._systems.prometheus.remote.compression import pack
+from sextant._systems.prometheus.web.federation.encoders import Sample, TextEncoder, format_float
+from sextant._systems.prometheus.web.result_json import histogram_document
 from tests.support.clusters import until
 from tests.support.metrics_servers import CLOCK, OURS, TEXT, exposing, job, server
 from tests.support.sloppy_telemetry.documents import delimited

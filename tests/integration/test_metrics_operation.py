@@ -6,13 +6,13 @@ import sys
 
 import pytest
 
-from sextant.metrics.web.form import LAST, parse_time
-from sextant.prometheus.config.http_client import Proxy
-from sextant.prometheus.config.scalars import Url
-from sextant.prometheus.discovery.target_group_json import read_groups
-from sextant.prometheus.httpclient.dialer import Route, route
-from sextant.wire.http.pool import Origin
-from sextant.wire.http.retry_after import retry_after_seconds
+from sextant._shared.promlib.config.http_client import Proxy
+from sextant._shared.promlib.config.scalars import Url
+from sextant._shared.promlib.discovery.target_group_json import read_groups
+from sextant._shared.promlib.httpclient.dialer import Route, route
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.http.retry_after import retry_after_seconds
+from sextant._systems.prometheus.web.form import LAST, parse_time
 from tests.support.clusters import until
 from tests.support.metrics_servers import OURS, server
 

@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from sextant.metrics.model.samples import STALE
-from sextant.metrics.remote.compression import pack
-from sextant.prometheus.prompb import V2
+from sextant._shared.promlib.prompb import V2
+from sextant._systems.prometheus.model.samples import STALE
+from sextant._systems.prometheus.remote.compression import pack
 from tests.support.metrics_servers import CLOCK, OURS, server
 from tests.support.peers import peer
 

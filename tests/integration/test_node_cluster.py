@@ -13,11 +13,11 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.wiring.nodeconfig import own_cgroup
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._cluster.layout import Layout
+from sextant._cluster.wiring.nodeconfig import own_cgroup
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
 
 CLOCK = SystemClock()
 ROOT = Path(__file__).parents[2]
@@ -245,8 +245,8 @@ def test_the_nodes_address_is_reached_by_pods_and_by_the_machine(cluster: RealCl
 TALK = """
 import asyncio, sys
 from pathlib import Path
-from sextant.wire.http.client import HttpClient
-from sextant.wire.tls import ClientTLS
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.tls import ClientTLS
 
 async def main(pki, pod):
     tls = ClientTLS(f"{pki}/ca.crt", cert_file=f"{pki}/admin.crt", key_file=f"{pki}/admin.key")

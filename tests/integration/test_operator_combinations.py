@@ -4,9 +4,11 @@ from datetime import timedelta
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.controller import DeniedError, Operator, Result, TerminalError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.runner import Result, TerminalError
+from sextant._shared.kube.client.controller.webhooks.handlers import DeniedError
 
 pytestmark = pytest.mark.cluster(controllers=(), scheduler=False)
 SECRETS = "/api/v1/namespaces/default/secrets"

@@ -6,7 +6,9 @@ import sys
 import pytest
 from msgspec import Struct
 
-from sextant.client.controller import CustomResource, Operator, TerminalError, crd
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.runner import TerminalError
 
 THING = "/apis/example.com/v1/namespaces/default/things/a"
 

@@ -8,9 +8,11 @@ import sys
 import pytest
 from msgspec import Struct
 
-from sextant.client import resources as r
-from sextant.client.controller import CustomResource, Operator, Result, crd
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.runner import Result
 
 pytestmark = pytest.mark.cluster(controllers=(), scheduler=False)
 PATH = "/apis/example.com/v1/namespaces/default/probes/p"
@@ -172,7 +174,7 @@ def test_the_printed_manifests_give_the_rights_that_it_needs(cluster, capsys):
 @pytest.mark.long
 def test_a_failed_test_shows_the_reconciles(tmp_path):
     (tmp_path / "test_it.py").write_text(
-        "from sextant.client import resources\nfrom sextant.client.controller import Operator\n"
+        "from sextant._shared.kube.client import resources\nfrom sextant.client.controller import Operator\n"
         "def test_it(cluster):\n    app = Operator('seer')\n"
         "    app.reconciler(resources.NAMESPACES)(lambda obj, ctx: ctx.event('Normal', 'Seen', 'it is there'))\n"
         "    cluster.start(app)\n    assert False\n"

@@ -9,12 +9,14 @@ import sys
 import pytest
 from msgspec import Struct
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant.cli.main import cli
-from sextant.client import resources as r
-from sextant.client.controller import CustomResource, Operator, TerminalError, crd
-from sextant.testing.ports import free_port
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.runner import TerminalError
+from sextant._tools.cli.main import cli
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.testkit.ports import free_port
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import until
 
@@ -193,7 +195,7 @@ def test_a_failed_startup_hook_ends_the_operator(cluster):
 
 PROGRAM = """
 import pathlib
-from sextant.client import resources
+from sextant._shared.kube.client import resources
 from sextant.client.controller import Operator
 app = Operator("probed")
 app.on_startup(lambda client: print("start", client.get(resources.NAMESPACES, "default")["kind"]))

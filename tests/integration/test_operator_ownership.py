@@ -4,8 +4,11 @@ import secrets
 
 import pytest
 
-from sextant.client.controller import CustomResource, NotOwnedError, Operator, _ownership, crd
-from sextant.client.resources import CONFIGMAPS
+from sextant._shared.kube.client.controller import ownership
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.ownership import NotOwnedError
+from sextant._shared.kube.client.resources import CONFIGMAPS
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 SITES = "/apis/example.com/v1/namespaces/default/sites"
@@ -88,11 +91,11 @@ def test_what_a_forced_apply_of_an_earlier_release_made_is_still_updated(cluster
 
 @pytest.mark.parametrize("existed", [False, True], ids=["created", "replaced"])
 def test_an_object_that_appears_between_the_check_and_the_write_is_not_overwritten(cluster, monkeypatch, existed):
-    app, refusals, read = Operator("sites"), [], _ownership.find
+    app, refusals, read = Operator("sites"), [], ownership.find
 
     async def read_and_interfere(client, *arguments):
         found = await read(client, *arguments)
-        monkeypatch.setattr(_ownership, "find", read)
+        monkeypatch.setattr(ownership, "find", read)
         if found:
             await client.delete(CONFIGMAPS, "m", "default")
         await client.create(CONFIGMAPS, config_map("theirs"), "default")
@@ -102,7 +105,7 @@ def test_an_object_that_appears_between_the_check_and_the_write_is_not_overwritt
     async def publish(_site, ctx):
         if existed:
             await ctx.apply(config_map("first"))
-        monkeypatch.setattr(_ownership, "find", read_and_interfere)
+        monkeypatch.setattr(ownership, "find", read_and_interfere)
         with pytest.raises(NotOwnedError) as refusal:
             await ctx.apply(config_map("second"))
         refusals.append(refusal)

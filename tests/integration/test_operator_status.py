@@ -5,8 +5,9 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
-from sextant.client.controller import CustomResource, Operator, crd
-from sextant.client.controller.reconciliation import Conditions
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.reconciliation import Conditions
 
 pytestmark = pytest.mark.cluster(controllers=(), scheduler=False)
 LOG = "/apis/example.com/v1/namespaces/default/logs/a"

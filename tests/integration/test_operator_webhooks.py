@@ -6,20 +6,21 @@ import pytest
 from cryptography import x509
 from msgspec import Struct
 
-from sextant.apimachinery.cel import compile_expression
-from sextant.apimachinery.cel.types import DYN
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.controller import CustomResource, DeniedError, Operator, crd
-from sextant.client.controller.operator import install_definitions
-from sextant.client.controller.webhooks import certificates, server
-from sextant.client.controller.webhooks.configuration import CONFIGURATIONS
-from sextant.client.controller.webhooks.server import WebhookOptions
-from sextant.client.discovery import Discovery
-from sextant.client.kubeconfig import ClientConfig
-from sextant.foundation import yamlio
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery.cel import compile_expression
+from sextant._shared.kube.apimachinery.cel.types import DYN
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator, install_definitions
+from sextant._shared.kube.client.controller.webhooks import certificates, server
+from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
+from sextant._shared.kube.client.controller.webhooks.handlers import DeniedError
+from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 OLD, NEW = (f"/apis/example.com/{version}/namespaces/default/disks" for version in ("v1", "v2"))
@@ -130,8 +131,8 @@ def test_webhooks_expire_only_on_request(monkeypatch, flags):
         raise SystemExit(f"expires: {webhooks.expires}")
 
     config = ClientConfig(server="http://127.0.0.1:1")
-    monkeypatch.setattr("sextant.client.controller.operator.load_client_config", lambda *_, **__: config)
-    monkeypatch.setattr("sextant.client.controller.operator.logs.configure", lambda: None)
+    monkeypatch.setattr("sextant._shared.kube.client.controller.operator.load_client_config", lambda *_, **__: config)
+    monkeypatch.setattr("sextant._shared.kube.client.controller.operator.logs.configure", lambda: None)
     app = disks()
     monkeypatch.setattr(app, "serving", serving)
     with pytest.raises(SystemExit, match=f"expires: {bool(flags)}"):

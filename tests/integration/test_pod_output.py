@@ -11,30 +11,30 @@ from urllib.parse import urlencode
 import orjson
 import pytest
 
-from sextant._diagnosis.monitoring import read_failing_routes
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.cli.kubectl.log_request import LogRequest
-from sextant.cli.kubectl.podlogs import print_logs
-from sextant.cli.kubectl.session import Session
-from sextant.client.discovery import Discovery
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import NAMESPACES, PODS, SERVICEACCOUNTS
-from sextant.client.stored_telemetry import failing_spans, search
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.server import ConsoleServer
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.telemetry import pod_output
-from sextant.telemetry.component import Payload, RefusedError, Signal
-from sextant.telemetry.exporters.explorer.output_store import OutputStore
-from sextant.telemetry.exporters.explorer.rows import log_rows, span_rows
-from sextant.telemetry.receivers.pod_logs import receiver, remote
-from sextant.telemetry.receivers.pod_logs.streams import Run, parse_time
-from sextant.testing.telemetry_data import payload
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import NAMESPACES, PODS, SERVICEACCOUNTS
+from sextant._shared.kube.client.stored_telemetry import failing_spans, search
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.collector import pod_output
+from sextant._systems.collector.component import Payload, RefusedError, Signal
+from sextant._systems.collector.exporters.explorer.output_store import OutputStore
+from sextant._systems.collector.exporters.explorer.rows import log_rows, span_rows
+from sextant._systems.collector.receivers.pod_logs import receiver, remote
+from sextant._systems.collector.receivers.pod_logs.streams import Run, parse_time
+from sextant._tools.cli.kubectl.log_request import LogRequest
+from sextant._tools.cli.kubectl.podlogs import print_logs
+from sextant._tools.cli.kubectl.session import Session
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.diagnosis.monitoring import read_failing_routes
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support import pod_output as support
 from tests.support.browsers import MARKUP, require_sound
 from tests.support.pod_output import PYTHON, stamp

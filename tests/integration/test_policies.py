@@ -7,17 +7,17 @@ import struct
 
 import pytest
 
-from sextant.addons.admissionpolicy import controller
-from sextant.addons.admissionpolicy.capabilities import Capabilities
-from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
-from sextant.addons.admissionpolicy.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
-from sextant.apimachinery.status import StatusError
-from sextant.client.controller.custom import definition_of
-from sextant.client.resources import CONFIGMAPS, LEASES, PODS, SERVICEACCOUNTS
-from sextant.client.rest import WriteOptions
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wasm.errors import WasmError
+from sextant._cluster.addons.admissionpolicy import controller
+from sextant._cluster.addons.admissionpolicy.capabilities import Capabilities
+from sextant._cluster.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
+from sextant._cluster.addons.admissionpolicy.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.controller.custom import definition_of
+from sextant._shared.kube.client.resources import CONFIGMAPS, LEASES, PODS, SERVICEACCOUNTS
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._shared.wasm.errors import WasmError
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.apiservers import eventually
 from tests.support.egress import allow
 from tests.support.waits import becomes
@@ -157,7 +157,7 @@ async def test_a_policy_reads_only_the_kinds_that_it_was_granted(tmp_path):
 
 
 async def test_what_is_absent_is_told_in_kubewardens_words(monkeypatch):
-    monkeypatch.setattr("sextant.addons.admissionpolicy.capabilities.READ_SECONDS", 60)
+    monkeypatch.setattr("sextant._cluster.addons.admissionpolicy.capabilities.READ_SECONDS", 60)
     async with Cluster(OPTIONS) as cluster:
         host = Capabilities(cluster.client(), [Readable("v1", "Namespace")])
         with pytest.raises(WasmError, match="Cannot find v1/Namespace named 'gone' inside of namespace 'None'"):

@@ -5,10 +5,10 @@ import urllib.request
 
 import pytest
 
-from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.histograms import to_message
-from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.prompb import V1
+from sextant._shared.promlib.model.histogram import Histogram
+from sextant._shared.promlib.prompb import V1
+from sextant._systems.prometheus.remote.compression import pack
+from sextant._systems.prometheus.remote.histograms import to_message
 from tests.support.metrics_servers import CLOCK, OURS, server
 from tests.support.peers import peer
 from tests.support.promql_cases import INTERVAL, METRICS, SCRAPES, aggregations, call, samples

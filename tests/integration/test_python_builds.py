@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from sextant.foundation.syscalls import pidfd_open, pidfd_send_signal
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.syscalls import pidfd_open, pidfd_send_signal
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster
 from tests.support.etcd_servers import Server
 

@@ -4,14 +4,14 @@ from collections import Counter
 
 import pytest
 
-from sextant.apimachinery.status import StatusError, failure
-from sextant.client.endpoint import client_for
-from sextant.client.resources import NODES
-from sextant.cluster.layout import Layout
-from sextant.foundation.lifecycle import running
-from sextant.node.agent import NodeAgent, NodeConfig
-from sextant.node.net.network import NodeNetworkConfig
-from sextant.testing.fake_cri import FakeRuntime
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError, failure
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import NODES
+from sextant._systems.kubernetes.node.agent import NodeAgent, NodeConfig
+from sextant._systems.kubernetes.node.net.network import NodeNetworkConfig
+from sextant._tools.testkit.fake_cri import FakeRuntime
 from tests.support.apiservers import bare_cluster
 from tests.support.joining import JOIN_CONTROLLERS, invite, join
 

@@ -10,29 +10,33 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.api import removed_nodes
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.client._node_epochs import read_record, write_epoch
-from sextant.client.cache.indexer import Indexer
-from sextant.client.endpoint import client_for
-from sextant.client.kubeconfig import ClientConfig, load_file
-from sextant.client.lookup import find
-from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, ROLES, SERVICES
-from sextant.cluster.ha import node_removal
-from sextant.cluster.ha.joining import _claim_pod_range
-from sextant.cluster.ha.node_removal import NodeRemovalError, confirm_revocation, remove_node, remove_worker
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.controlplane import _with_bundled_parts
-from sextant.cluster.wiring.identity import node_kubeconfig
-from sextant.cluster.wiring.join import _note_machine_key, connected
-from sextant.controllers._node_names import MAX_RECORD_BYTES, give_out
-from sextant.foundation.lifecycle import running
-from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, request_certificate
-from sextant.wire.http.messages import Response, TransportError
+from sextant._cluster.ha import node_removal
+from sextant._cluster.ha.joining import _claim_pod_range
+from sextant._cluster.ha.node_removal import NodeRemovalError, confirm_revocation, remove_node, remove_worker
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.controlplane import _with_bundled_parts
+from sextant._cluster.wiring.identity import node_kubeconfig
+from sextant._cluster.wiring.join import _note_machine_key, connected
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.cache.indexer import Indexer
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.kubeconfig import ClientConfig, load_file
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.node_epochs import read_record, write_epoch
+from sextant._shared.kube.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, ROLES, SERVICES
+from sextant._shared.kube.kinds import removed_nodes
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.controllers.node_names import MAX_RECORD_BYTES, give_out
+from sextant._systems.kubernetes.node.machine.tls_bootstrap import (
+    BootstrapError,
+    certificate_request,
+    request_certificate,
+)
 from tests.support.apiservers import CLOCK, bare_cluster, eventually
 from tests.support.joining import JOIN_CONTROLLERS, TOKEN, invite, join
 from tests.support.waits import becomes
@@ -203,7 +207,7 @@ async def test_a_token_gets_no_name_that_cannot_be_recorded(cluster, monkeypatch
     await write_epoch(signer, await read_record(signer), "damaged", "x")
     with pytest.raises(StatusError, match="forbidden"):
         await signer.create(CONFIGMAPS, {"metadata": {"name": "other"}}, "kube-system")
-    monkeypatch.setattr("sextant.controllers._node_names.MAX_RECORD_BYTES", 10)
+    monkeypatch.setattr("sextant._systems.kubernetes.controllers.node_names.MAX_RECORD_BYTES", 10)
     for name, cause in (("damaged", "is damaged"), ("new", "no room"), ("a b", "valid name")):
         with pytest.raises(BootstrapError, match=cause):
             await certified(cluster, name)
@@ -211,7 +215,9 @@ async def test_a_token_gets_no_name_that_cannot_be_recorded(cluster, monkeypatch
 
 async def test_a_request_that_was_approved_before_the_node_came_is_not_signed(cluster, tmp_path, monkeypatch):
     own = await joined(cluster, tmp_path)
-    monkeypatch.setattr("sextant.controllers.bootstrap_tokens.KubeletApprover._name_in_use", lambda *_: "")
+    monkeypatch.setattr(
+        "sextant._systems.kubernetes.controllers.bootstrap_tokens.KubeletApprover._name_in_use", lambda *_: ""
+    )
     with pytest.raises(BootstrapError, match="Failed: another machine"):
         await certified(cluster)
     assert await status_for(own) == 200
@@ -228,8 +234,8 @@ async def test_a_worker_of_an_earlier_release_gets_a_machine_key(cluster, tmp_pa
 
 async def test_a_local_node_takes_over_a_name_that_has_joined_before(cluster, monkeypatch):
     former, layout = await certified(cluster, "first"), home(cluster).create()
-    monkeypatch.setattr("sextant.cluster.wiring.controlplane.switch_parts", AsyncMock())
-    monkeypatch.setattr("sextant.cluster.wiring.controlplane.TelemetryRoute.install", lambda _: None)
+    monkeypatch.setattr("sextant._cluster.wiring.controlplane.switch_parts", AsyncMock())
+    monkeypatch.setattr("sextant._cluster.wiring.controlplane.TelemetryRoute.install", lambda _: None)
     for _ in range(2):
         await _with_bundled_parts(FeaturesConfig(), layout, FIRST).on_assembled(cluster.api.server, None)
     await becomes(lambda: status_for(former), 401)
@@ -258,7 +264,7 @@ async def test_a_node_that_no_cache_has_yet_keeps_its_name(cluster, monkeypatch,
     get = Indexer.get
     monkeypatch.setattr(Indexer, "get", lambda store, key: None if key == "worker" else get(store, key))
     if is_late:
-        monkeypatch.setattr("sextant.controllers.certificates.give_out", register_and_give_out)
+        monkeypatch.setattr("sextant._systems.kubernetes.controllers.certificates.give_out", register_and_give_out)
     else:
         await cluster.client().create(NODES, node)
     with pytest.raises(BootstrapError, match="another machine"):

@@ -9,7 +9,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.runtimes import IMAGE, Cri, CRICallError, needs_containers, runtime
 from tests.support.waits import until
 

@@ -11,18 +11,18 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.cluster._doctor.oci_runtime import check_oci_runtime
-from sextant.cluster.layout import Layout
-from sextant.cri._ulimits import ULIMITS
-from sextant.foundation._platform.loop import new_event_loop
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.runtime import probe
-from sextant.runtime._crun.devices import attach_filter
-from sextant.runtime.server import RuntimeServer
-from sextant.runtime.system.mounts import unmount
-from sextant.runtime.tasks.monitor_link import MonitorLink
+from sextant._cluster.doctor.oci_runtime import check_oci_runtime
+from sextant._cluster.layout import Layout
+from sextant._shared.cri.ulimits import ULIMITS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.platform.loop import new_event_loop
+from sextant._systems.containers.runtime import probe
+from sextant._systems.containers.runtime.crun.devices import attach_filter
+from sextant._systems.containers.runtime.server import RuntimeServer
+from sextant._systems.containers.runtime.system.mounts import unmount
+from sextant._systems.containers.runtime.tasks.monitor_link import MonitorLink
 from tests.support.runtimes import Cri, CRICallError, config_for, needs_containers, runtime
 
 pytestmark = [pytest.mark.ci, *needs_containers]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cri import _salvage
-from sextant.cri.annotations import KEPT_LAYER
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.cri import salvage
+from sextant._shared.cri.annotations import KEPT_LAYER
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.runtimes import Cri, config_for, needs_containers, runtime
 
 pytestmark = needs_containers
@@ -87,9 +87,9 @@ async def test_volumes_stay_in_the_writable_layer(tmp_path, reason):
     async with runtime(tmp_path, config) as cri:
         await load_image(cri, tmp_path)
         if reason == "salvaged":
-            place = config.root / _salvage.FOLDER / _salvage.request_name("", "c", "")
+            place = config.root / salvage.FOLDER / salvage.request_name("", "c", "")
             place.mkdir()
-            (place / _salvage.REQUEST).write_text(json.dumps({"paths": ["/srv"], "lists": "/lists"}))
+            (place / salvage.REQUEST).write_text(json.dumps({"paths": ["/srv"], "lists": "/lists"}))
         annotations = {KEPT_LAYER: "a"} if reason == "kept" else {}
         container = await start(cri, await cri.sandbox("p"), "c", annotations=annotations)
         await output(cri, container, "echo new >/srv/data/written")

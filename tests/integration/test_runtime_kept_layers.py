@@ -4,8 +4,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cri.annotations import KEPT_LAYER
-from sextant.runtime.cri.runtime_service import RuntimeService
+from sextant._shared.cri.annotations import KEPT_LAYER
+from sextant._systems.containers.runtime.cri.runtime_service import RuntimeService
 from tests.support.runtimes import config_for, needs_containers, runtime
 
 pytestmark = [pytest.mark.long, *needs_containers]

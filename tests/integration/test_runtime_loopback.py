@@ -10,11 +10,11 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.foundation._nftables_seal import TableSeal
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.netns import open_socket
-from sextant.foundation.programs import output_of
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._shared.foundation.linux.nftables_seal import TableSeal
+from sextant._shared.foundation.programs import output_of
+from sextant._tools.testkit.ports import free_port
 from tests.support.runtimes import config_for, needs_containers, runtime
 
 pytestmark = needs_containers

@@ -10,13 +10,13 @@ from pkgutil import resolve_name
 
 import pytest
 
-from sextant.foundation.config import with_values
-from sextant.foundation.registry import Registry
-from sextant.images.errors import VerificationError
-from sextant.images.oci.manifest import OCI_CONFIG, OCI_MANIFEST, Descriptor, write_manifest
-from sextant.images.oci.reference import parse_reference
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.testing.runtime_conformance import check_runtime, check_verifier
+from sextant._shared.foundation.config import with_values
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.images.errors import VerificationError
+from sextant._shared.images.oci.manifest import OCI_CONFIG, OCI_MANIFEST, Descriptor, write_manifest
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._tools.testkit.runtime_conformance import check_runtime, check_verifier
 from tests.support.clusters import CHECKOUT
 from tests.support.registries import serving
 from tests.support.runtimes import busybox_archive, config_for, needs_containers
@@ -63,7 +63,7 @@ async def test_the_verifier_passes_the_conformance_kit(package):
 
 
 def test_every_method_that_the_runtime_calls_is_described():
-    sources = "".join(file.read_text() for file in (CHECKOUT / "src/sextant/runtime").rglob("*.py"))
+    sources = "".join(file.read_text() for file in (CHECKOUT / "src/sextant/_systems/containers/runtime").rglob("*.py"))
     called = {name for name in re.findall(r"snapshotter\.([a-z_]+)", sources) if hasattr(Snapshotter, name)}
     assert len(called) > 10
     assert [name for name in called if f"`{name}(" not in PAGE] == []

@@ -13,21 +13,21 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.cri.api import RUNTIME, SCHEMA
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost, running
-from sextant.foundation.registry import Factory, Registry
-from sextant.images.content import ContentStore
-from sextant.node.cri import CRIClient, channel_to
-from sextant.runtime.config import HandlerConfig
-from sextant.runtime.image.differ import Differ
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.plugins.graph import PluginError
-from sextant.runtime.server import RuntimeServer
-from sextant.runtime.system.mounts import unmount
-from sextant.testing import runtime_conformance as kit
-from sextant.wire.grpc import GrpcError
-from sextant.wire.grpc.stubs import Stub
+from sextant._shared.cri.api import RUNTIME, SCHEMA
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost, running
+from sextant._shared.foundation.registry import Factory, Registry
+from sextant._shared.images.content import ContentStore
+from sextant._shared.wire.grpc import GrpcError
+from sextant._shared.wire.grpc.stubs import Stub
+from sextant._systems.containers.runtime.config import HandlerConfig
+from sextant._systems.containers.runtime.image.differ import Differ
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.plugins.graph import PluginError
+from sextant._systems.containers.runtime.server import RuntimeServer
+from sextant._systems.containers.runtime.system.mounts import unmount
+from sextant._systems.kubernetes.node.cri import CRIClient, channel_to
+from sextant._tools.testkit import runtime_conformance as kit
 from tests.support.peers import find_peer, peer
 from tests.support.runtimes import busybox_archive, config_for, needs_containers, runtime
 

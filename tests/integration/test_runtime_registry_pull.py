@@ -9,10 +9,10 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.testkit.ports import free_port
 from tests.support.peers import needs_peer
 from tests.support.runtimes import Cri, CRICallError, busybox_archive, needs_containers, runtime
 

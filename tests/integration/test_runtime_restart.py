@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.runtime.tasks.monitor_link import running_monitors
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.containers.runtime.tasks.monitor_link import running_monitors
 from tests.support.runtimes import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
 from tests.support.waits import until
 
@@ -24,11 +24,11 @@ pytestmark = [*needs_containers, pytest.mark.ci]
 DAEMON = """
 import asyncio, sys
 from pathlib import Path
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.net.bridge import BridgeConfig
-from sextant.runtime.server import RuntimeServer
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.containers.runtime.config import RuntimeConfig
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig
+from sextant._systems.containers.runtime.server import RuntimeServer
 
 async def main():
     config = RuntimeConfig(Path(sys.argv[1]), network=BridgeConfig(sys.argv[2], sys.argv[3]), runc=sys.argv[4])

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.runtime import probe
-from sextant.runtime.spec import shared_folders
-from sextant.runtime.spec.oci_spec import HostLimits, build_spec
-from sextant.runtime.spec.users import User
+from sextant._systems.containers.runtime import probe
+from sextant._systems.containers.runtime.spec import shared_folders
+from sextant._systems.containers.runtime.spec.oci_spec import HostLimits, build_spec
+from sextant._systems.containers.runtime.spec.users import User
 from tests.support.runtimes import needs_containers
 
 pytestmark = [*needs_containers, pytest.mark.timeout(300)]

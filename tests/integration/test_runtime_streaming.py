@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import UpgradeRefusedError, WebSocket
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import UpgradeRefusedError, WebSocket
 from tests.support.runtimes import Cri, CRICallError, needs_containers, runtime
 
 pytestmark = [pytest.mark.ci, *needs_containers]

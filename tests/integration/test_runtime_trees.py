@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.images.content import ContentStore
-from sextant.images.oci.layout import write_archive
-from sextant.images.oci.platform import host_platform
-from sextant.runtime.image.archive import import_archive
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.system.records import RecordStore
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.oci.layout import write_archive
+from sextant._shared.images.oci.platform import host_platform
+from sextant._systems.containers.runtime.image.archive import import_archive
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.system.records import RecordStore
 from tests.support.clusters import needs_node, network_namespace, until
 from tests.support.effort import long_test
 from tests.support.peers import peer, shared_files

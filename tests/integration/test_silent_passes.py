@@ -6,9 +6,11 @@ import sys
 import pytest
 from msgspec import Struct
 
-from sextant.client.controller import CustomResource, Operator, TerminalError, crd
-from sextant.client.resources import DEPLOYMENTS, JOBS, PODS
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client.controller.custom import CustomResource, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.runner import TerminalError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, JOBS, PODS
 from tests.support import simulation
 
 SITE = "/apis/example.com/v1/namespaces/default/sites/a"

@@ -7,21 +7,22 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS
-from sextant.foundation.config import ConfigError
-from sextant.simulation.outcomes import outcome_of
-from sextant.testing.cluster import Cluster, ClusterOptions, PodRule, default_nodes
-from sextant.testing.control_client import send
-from sextant.testing.envtest import control_plane
-from sextant.testing.envtest._interference import Interference
-from sextant.testing.options import SessionOptions
-from sextant.testing.ports import free_port
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.kube.client.resources import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
+from sextant._tools.simulation.outcomes import PodRule, outcome_of
+from sextant._tools.testkit.control_client import send
+from sextant._tools.testkit.envtest import control_plane
+from sextant._tools.testkit.envtest.interference import Interference
+from sextant._tools.testkit.options import SessionOptions
+from sextant._tools.testkit.ports import free_port
 
 METRICS = "/apis/metrics.k8s.io/v1beta1"
 SPEC = {"containers": [{"name": "app", "image": "app", "resources": {"requests": {"cpu": "100m"}}}]}
@@ -50,13 +51,17 @@ def test_nothing_writes_a_tests_objects(cluster):
 
 @pytest.mark.long
 def test_the_command_loads_no_workers():
-    script = (
-        "import atexit, sys; from sextant.cli import launch; atexit.register(lambda: print(*sys.modules)); launch()"
-    )
+    script = "import atexit, sys; from sextant._tools.cli import launch;"
+    script += "atexit.register(lambda: print(*sys.modules)); launch()"
     command = [sys.executable, "-c", script, "test", "--api-only", "--", "sextant", "test", "settle"]
     modules = set(subprocess.check_output(command, text=True).split())
-    assert "sextant.apiserver.server" in modules
-    assert not modules & {"sextant.controllers", "sextant.scheduler", "sextant.simulation.kubelet", "numpy"}
+    assert "sextant._systems.kubernetes.apiserver.server" in modules
+    assert not modules & {
+        "sextant._systems.kubernetes.controllers",
+        "sextant._systems.kubernetes.scheduler",
+        "sextant._tools.simulation.kubelet",
+        "numpy",
+    }
 
 
 @pytest.mark.long

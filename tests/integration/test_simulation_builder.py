@@ -6,19 +6,19 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver._dialer import Dialer
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client import resources
-from sextant.client.endpoint import client_for
-from sextant.simulation._builder import Blueprint, build_cluster
-from sextant.simulation.clock import SimulationClock
-from sextant.testing.envtest import control_plane
-from sextant.testing.envtest._interference import Interference
-from sextant.testing.options import SessionOptions
-from sextant.wire.http.server import TCPListener
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.dialer import Dialer
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.simulation.builder import Blueprint, build_cluster
+from sextant._tools.simulation.clock import SimulationClock
+from sextant._tools.testkit.envtest import control_plane
+from sextant._tools.testkit.envtest.interference import Interference
+from sextant._tools.testkit.options import SessionOptions
 
 WEBHOOKS = resources.ResourceType(
     "admissionregistration.k8s.io",

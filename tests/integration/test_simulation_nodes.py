@@ -5,15 +5,16 @@ import socket
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.listers import ObjectLister
-from sextant.apiserver.objects.lookup import RegistryLookup
-from sextant.apiserver.proxy.kubelets import KubeletClients
-from sextant.apiserver.webhooks.services import ServiceResolver, UnreachableServiceError
-from sextant.client.resources import DEPLOYMENTS, NODES, PERSISTENTVOLUMES, PODS, SECRETS, SERVICES
-from sextant.foundation.clock import VirtualClock
-from sextant.simulation.node_pool import UnknownNodeError
-from sextant.testing.cluster import NodeSpec, PodRule, Taint
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NODES, PERSISTENTVOLUMES, PODS, SECRETS, SERVICES
+from sextant._systems.kubernetes.apiserver.admission.listers import ObjectLister
+from sextant._systems.kubernetes.apiserver.objects.lookup import RegistryLookup
+from sextant._systems.kubernetes.apiserver.proxy.kubelets import KubeletClients
+from sextant._systems.kubernetes.apiserver.webhooks.services import ServiceResolver, UnreachableServiceError
+from sextant._tools.simulation.node_pool import UnknownNodeError
+from sextant._tools.simulation.nodes import NodeSpec, Taint
+from sextant._tools.simulation.outcomes import PodRule
 from tests.support.simulation import by_name, condition, create, pod, simulated, warnings, workload
 
 

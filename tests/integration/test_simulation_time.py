@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.apimachinery.meta import parse_rfc3339
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CRONJOBS, JOBS, NAMESPACES, NODES, PODS, SERVICEACCOUNTS
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.config import ConfigError
-from sextant.testing.cluster import NotSettledError
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.kube.apimachinery.meta import parse_rfc3339
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import CRONJOBS, JOBS, NAMESPACES, NODES, PODS, SERVICEACCOUNTS
+from sextant._tools.simulation.settling import NotSettledError
 from tests.support.simulation import by_name, condition, create, job, pod, simulated, workload
 
 

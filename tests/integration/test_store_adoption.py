@@ -11,8 +11,8 @@ import signal
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.store.engine import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.etcd.engine import (
     Compare,
     CompareResult,
     CompareTarget,
@@ -22,7 +22,7 @@ from sextant.store.engine import (
     StoreError,
     TxnRequest,
 )
-from sextant.store.etcd_client import EtcdClient, EtcdOptions
+from sextant._systems.etcd.etcd_client import EtcdClient, EtcdOptions
 from tests.support.effort import scaled
 from tests.support.etcd_servers import Server, etcd_cluster, etcd_server, needs_etcd, sextant_server
 from tests.support.waits import until

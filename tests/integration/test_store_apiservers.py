@@ -7,14 +7,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import orjson
 import pytest
 
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import StoreError
-from sextant.store.etcd_client import EtcdClient, EtcdEngine, EtcdOptions
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import StoreError
+from sextant._systems.etcd.etcd_client import EtcdClient, EtcdEngine, EtcdOptions
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
 from tests.support.etcd_servers import etcd_cluster, needs_etcd
 from tests.support.stalls import ignoring_stalls, with_long_turns
 from tests.support.waits import becomes

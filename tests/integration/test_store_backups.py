@@ -9,9 +9,9 @@ import subprocess
 
 import pytest
 
-from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from sextant.store.etcd_client import Credentials, EtcdClient, Permission, PermissionType
-from sextant.store.snapshot import restore
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from sextant._systems.etcd.etcd_client import Credentials, EtcdClient, Permission, PermissionType
+from sextant._systems.etcd.snapshot import restore
 from tests.support.etcd_servers import ETCDCTL, etcd_server, needs_etcd, patience, sextant_server
 from tests.support.peers import find_peer
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from sextant.cli.main import main
+from sextant._tools.cli.main import main
 from tests.support.etcd_servers import ETCDCTL, etcd_server, needs_etcd, needs_etcdctl, sextant_server
 
 pytestmark = [pytest.mark.ci, pytest.mark.slow, pytest.mark.timeout(180), needs_etcdctl]

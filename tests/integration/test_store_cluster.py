@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.store.engine import PutRequest, RangeRequest, StoreError, WatchRequest
-from sextant.store.etcd_client import EtcdClient, EtcdOptions, UnknownOutcomeError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.etcd.engine import PutRequest, RangeRequest, StoreError, WatchRequest
+from sextant._systems.etcd.etcd_client import EtcdClient, EtcdOptions, UnknownOutcomeError
 from tests.support.cables import cables, needs_namespaces
 from tests.support.etcd_servers import etcd_cluster, needs_etcd
 from tests.support.stalls import ignoring_stalls, with_long_turns

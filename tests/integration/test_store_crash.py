@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.store.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
-from sextant.store.etcd_client import EtcdClient
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.etcd.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
+from sextant._systems.etcd.etcd_client import EtcdClient
 from tests.support.effort import scaled
 from tests.support.etcd_servers import patience, sextant_server
 from tests.support.overflow_rows import DELETE_MANY, MANY_KEYS, READ_MANY, overflow_segments, put_many

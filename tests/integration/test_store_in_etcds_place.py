@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.http.client import HttpClient
+from sextant._tools.testkit.ports import free_port
 from tests.support.certificates import Authority
 from tests.support.etcd_servers import ETCDCTL, Server, needs_etcdctl
 

@@ -3,10 +3,10 @@
 import orjson
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import DeleteRangeRequest, PutRequest, TxnRequest
-from sextant.store.etcd_client import EtcdEngine
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, TxnRequest
+from sextant._systems.etcd.etcd_client import EtcdEngine
 from tests.support.etcd_servers import etcd_server, needs_etcd, patience, sextant_server
 
 pytestmark = [pytest.mark.long, needs_etcd]

@@ -6,8 +6,8 @@ import io
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.store.factory import StoreServerConfig, create_server
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.factory import StoreServerConfig, create_server
 
 aetcd = pytest.importorskip("aetcd", reason="aetcd is not installed")
 

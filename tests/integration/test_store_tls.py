@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.engine import PutRequest, RangeRequest, StoreError
-from sextant.store.etcd_client import EtcdClient, EtcdOptions
-from sextant.store.factory import cluster_at, create_engine
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd.engine import PutRequest, RangeRequest, StoreError
+from sextant._systems.etcd.etcd_client import EtcdClient, EtcdOptions
+from sextant._systems.etcd.factory import cluster_at, create_engine
+from sextant._tools.testkit.ports import free_port
 from tests.support.certificates import Authority
 from tests.support.etcd_servers import ETCD, Server, needs_etcd
 

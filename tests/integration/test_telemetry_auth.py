@@ -5,18 +5,18 @@ import json
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import PermanentError
-from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.interfaces import UnauthenticatedError
-from sextant.telemetry.pdata.payload import Client
-from sextant.testing.collector import collector
-from sextant.testing.http_stub import answering
-from sextant.testing.telemetry import settings_for, spans
-from sextant.testing.telemetry_data import configured
-from sextant.wire import jws
-from sextant.wire.http.messages import Headers
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.wire import jws
+from sextant._shared.wire.http.messages import Headers
+from sextant._systems.collector.component import PermanentError
+from sextant._systems.collector.confmap.decoding import InvalidError
+from sextant._systems.collector.interfaces import UnauthenticatedError
+from sextant._systems.collector.pdata.payload import Client
+from sextant._tools.testkit.collector import collector
+from sextant._tools.testkit.http_stub import answering
+from sextant._tools.testkit.telemetry import settings_for, spans
+from sextant._tools.testkit.telemetry_data import configured
 from tests.support.collectors import PROTOBUF, eventually, post
 from tests.support.telemetry import started
 

@@ -13,9 +13,9 @@ import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_service_pb2_grpc
 
-from sextant.foundation.clock import SystemClock
-from sextant.testing.collector import RunningCollector, collector
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock
+from sextant._tools.testkit.collector import RunningCollector, collector
+from sextant._tools.testkit.ports import free_port
 from tests.support.effort import scaled
 
 KILLS = scaled(3)

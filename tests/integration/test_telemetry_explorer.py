@@ -7,12 +7,12 @@ from urllib.parse import urlencode
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Signal
-from sextant.testing.telemetry_data import exporter, payload
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.component import Signal
+from sextant._tools.testkit.telemetry_data import exporter, payload
 
 MARKUP = "<img src=x onerror=alert(1)>"
 CALLS = [  # service, operation, parent, start, end

@@ -6,17 +6,17 @@ import socket
 
 import pytest
 
-from sextant.telemetry.component import RefusedError, Signal
-from sextant.telemetry.errors import is_retryable
-from sextant.telemetry.receivers.otlp.receiver import METHODS
-from sextant.testing.collector import collector
-from sextant.testing.http_stub import answering
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry import Sink, spans
-from sextant.testing.telemetry_data import SinkOutlets, connector, payload
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError, Status
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError, Status
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.component import RefusedError, Signal
+from sextant._systems.collector.errors import is_retryable
+from sextant._systems.collector.receivers.otlp.receiver import METHODS
+from sextant._tools.testkit.collector import collector
+from sextant._tools.testkit.http_stub import answering
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry import Sink, spans
+from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, payload
 from tests.support.collectors import PROTOBUF, eventually, post
 from tests.support.telemetry import all_items, receiving
 

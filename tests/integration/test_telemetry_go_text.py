@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.gotime import go_layout
-from sextant.telemetry.ottl.functions.zones import zone_named
-from sextant.telemetry.pdata.charsets import charset_named
+from sextant._systems.collector.ottl.errors import EvalError
+from sextant._systems.collector.ottl.functions.gotime import go_layout
+from sextant._systems.collector.ottl.functions.zones import zone_named
+from sextant._systems.collector.pdata.charsets import charset_named
 from tests.support.go_programs import built
 
 MODULE = "module peer\n\ngo 1.23\n\nrequire golang.org/x/text v0.23.0\n"

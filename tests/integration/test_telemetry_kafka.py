@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import Payload, PermanentError, RefusedError, Signal
-from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.receivers.kafka.receiver import SignalConsumer
-from sextant.testing.telemetry import Sink, settings_for, spans
-from sextant.testing.telemetry_data import configured, exporter, items, payload, receiver, resources
+from sextant._shared.foundation.errors import SextantError
+from sextant._systems.collector.component import Payload, PermanentError, RefusedError, Signal
+from sextant._systems.collector.confmap.decoding import InvalidError
+from sextant._systems.collector.pdata.payload import Client
+from sextant._systems.collector.receivers.kafka.receiver import SignalConsumer
+from sextant._tools.testkit.telemetry import Sink, settings_for, spans
+from sextant._tools.testkit.telemetry_data import configured, exporter, items, payload, receiver, resources
 from tests.support.collectors import eventually
 from tests.support.effort import long_test
 from tests.support.kafka import KAFKA, apache_broker, builtin_broker
@@ -96,7 +96,7 @@ async def test_a_fault_in_the_encoder_costs_one_record(broker, monkeypatch):
             raise KeyError("a fault")
         return body
 
-    monkeypatch.setattr("sextant.telemetry.exporters.kafka.records.value_to_json", encode)
+    monkeypatch.setattr("sextant._systems.collector.exporters.kafka.records.value_to_json", encode)
     sink = Sink()
     async with producing(broker, logs={"topic": "faults", "encoding": "raw"}) as stage:
         await stage.consume(payload(Signal.LOGS, [{"body": body} for body in ("a", "bad", "b")]))

@@ -2,13 +2,13 @@
 
 from contextlib import AsyncExitStack
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Duration
-from sextant.telemetry.extensions.k8s_leader_elector.extension import KubernetesLeadership, LeaderElectorConfig
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.collector import collector
-from sextant.testing.telemetry import settings_for
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.collector.component import Duration
+from sextant._systems.collector.extensions.k8s_leader_elector.extension import KubernetesLeadership, LeaderElectorConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.collector import collector
+from sextant._tools.testkit.telemetry import settings_for
 from tests.support.collectors import eventually
 
 

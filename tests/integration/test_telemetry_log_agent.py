@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from sextant.telemetry.component import RefusedError
-from sextant.telemetry.receivers.file_log import receiver as file_log
-from sextant.testing.collector import collector
+from sextant._systems.collector.component import RefusedError
+from sextant._systems.collector.receivers.file_log import receiver as file_log
+from sextant._tools.testkit.collector import collector
 from tests.support.collectors import eventually
 from tests.support.telemetry import all_items
 

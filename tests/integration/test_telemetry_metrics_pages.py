@@ -8,22 +8,22 @@ from pathlib import Path
 import pytest
 import yaml
 
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.errors import SextantError
-from sextant.foundation.registry import Registry
-from sextant.telemetry.component import Signal
-from sextant.telemetry.config import PrometheusReader
-from sextant.telemetry.confmap.decoding import decode
-from sextant.telemetry.confmap.providers import from_environment
-from sextant.telemetry.confmap.resolver import Resolver
-from sextant.telemetry.meter import Instruments
-from sextant.telemetry.self_telemetry.exposition import exposition, measure_process
-from sextant.testing.collector import collector
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry import settings_for
-from sextant.testing.telemetry_conformance import cases
-from sextant.testing.telemetry_data import payload
-from sextant.wire.http.client import HttpClient
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.config import PrometheusReader
+from sextant._systems.collector.confmap.decoding import decode
+from sextant._systems.collector.confmap.providers import from_environment
+from sextant._systems.collector.confmap.resolver import Resolver
+from sextant._systems.collector.meter import Instruments
+from sextant._systems.collector.self_telemetry.exposition import exposition, measure_process
+from sextant._tools.testkit.collector import collector
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry import settings_for
+from sextant._tools.testkit.telemetry_conformance import cases
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support.collectors import post
 from tests.support.peers import needs_peer
 from tests.support.promtool import assert_prometheus_accepts

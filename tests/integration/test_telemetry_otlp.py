@@ -15,9 +15,9 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
 from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_service_pb2_grpc
 
-from sextant.foundation.clock import SystemClock
-from sextant.telemetry.component import RefusedError, ThrottledError
-from sextant.testing.collector import RunningCollector, collector
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.collector.component import RefusedError, ThrottledError
+from sextant._tools.testkit.collector import RunningCollector, collector
 from tests.support.waits import until
 
 RECEIVER = """

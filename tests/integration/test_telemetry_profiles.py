@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import Signal
-from sextant.telemetry.pdata.otlp_json import to_json
-from sextant.telemetry.pdata.validation import MalformedError, received
-from sextant.testing.collector import collector
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.pdata.otlp_json import to_json
+from sextant._systems.collector.pdata.validation import MalformedError, received
+from sextant._tools.testkit.collector import collector
 from tests.support.collectors import PROTOBUF, eventually
 from tests.support.telemetry import profiles
 

@@ -13,19 +13,19 @@ import pytest
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.foundation.bbolt import write_database
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Signal
-from sextant.telemetry.exporterhelper import persistent_queue
-from sextant.telemetry.exporterhelper.config import QueueConfig
-from sextant.telemetry.extensions.file_storage.extension import FileStorage, FileStorageConfig
-from sextant.telemetry.takeover import TakeoverError
-from sextant.testing.collector import collector
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry import Sink, settings_for
-from sextant.testing.telemetry_data import items, receiver
-from sextant.wire.proto.codec import length_delimited
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats.bbolt import write_database
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.proto.codec import length_delimited
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.exporterhelper import persistent_queue
+from sextant._systems.collector.exporterhelper.config import QueueConfig
+from sextant._systems.collector.extensions.file_storage.extension import FileStorage, FileStorageConfig
+from sextant._systems.collector.takeover import TakeoverError
+from sextant._tools.testkit.collector import collector
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry import Sink, settings_for
+from sextant._tools.testkit.telemetry_data import items, receiver
 from tests.support.collectors import ORIGINAL, backend, collector_process, eventually, needs_otelcol
 
 CONFIG = """

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from sextant.client.resources import CORE_EVENTS, DEPLOYMENTS, NODES, PODS
-from sextant.client.rest import RestClient
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.resources import CORE_EVENTS, DEPLOYMENTS, NODES, PODS
+from sextant._shared.kube.client.rest import RestClient
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 JSONObject = dict[str, Any]
 

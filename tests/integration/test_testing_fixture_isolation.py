@@ -5,8 +5,8 @@ import os
 import kubernetes
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.cluster.layout import default_data_dir
+from sextant._cluster.layout import default_data_dir
+from sextant._shared.kube.client import kubeconfig
 
 OWN_SERVER = "https://own.invalid"
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation._children.processes import started, temporary_directory
-from sextant.foundation._children.reaper import parents
-from sextant.testing.control_client import ControlError, Endpoint, find_endpoint
-from sextant.testing.environment import command_environment
+from sextant._shared.foundation.children.processes import started, temporary_directory
+from sextant._shared.foundation.children.reaper import parents
+from sextant._tools.testkit.control_client import ControlError, Endpoint, find_endpoint
+from sextant._tools.testkit.environment import command_environment
 from tests.support.cables import needs_namespaces
 from tests.support.waits import until
 
@@ -54,7 +54,7 @@ async def test_what_a_command_leaves_running_can_be_given_time_to_stop(tmp_path)
 async def test_nothing_survives_a_sigkill_of_the_starters_process_group(tmp_path):
     program = f"""
 import asyncio, os
-from sextant.foundation._children.processes import started, temporary_directory
+from sextant._shared.foundation.children.processes import started, temporary_directory
 async def main():
     with temporary_directory() as directory:
         script = "{DAEMON}; while :; do mkdir -p $0/busy; done"
@@ -87,7 +87,7 @@ def test_processes_are_found_without_proc(tmp_path):
 
 LEAVE_A_MOUNT = """
 import subprocess, sys
-from sextant.foundation._children.processes import temporary_directory
+from sextant._shared.foundation.children.processes import temporary_directory
 with temporary_directory("with space ") as directory:
     (directory / "volume").mkdir()
     subprocess.check_call(["mount", "--bind", sys.argv[1], directory / "volume"])

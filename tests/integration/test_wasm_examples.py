@@ -12,9 +12,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from sextant.addons.inference.config import InferenceConfig
-from sextant.foundation import yamlio
-from sextant.testing.ports import free_port
+from sextant._cluster.addons.inference.config import InferenceConfig
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import CHECKOUT
 from tests.support.effort import long_test
 from tests.support.onnxmodels import model, put, serving

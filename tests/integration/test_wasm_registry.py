@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from sextant.images.artifacts import push_artifact
-from sextant.images.errors import ImageError, VerificationError
-from sextant.wasm.loading import load_module
+from sextant._shared.images.artifacts import push_artifact
+from sextant._shared.images.errors import ImageError, VerificationError
+from sextant._shared.wasm.loading import load_module
 from tests.support.registries import policy, serving
 
 pytest.importorskip("wasmtime")

@@ -6,13 +6,13 @@ import resource
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import H2Limits, Limits, raise_open_files
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.messages import Response, SharedChunk, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import H2Limits, Limits, raise_open_files
 from tests.support.effort import scaled
 from tests.support.h2_text import Reader, frame_of
 from tests.support.stalls import ignoring_stalls

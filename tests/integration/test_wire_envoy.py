@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, Services, Status
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.certificates import Authority
 from tests.support.meshes import ENVOY, needs_envoy
 

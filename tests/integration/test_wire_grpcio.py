@@ -7,10 +7,10 @@ from concurrent import futures
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status
+from sextant._shared.wire.http.server import TCPListener
 from tests.support.certificates import Authority
 from tests.support.waits import until
 

@@ -11,11 +11,11 @@ import re
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcError, GrpcServer, Health, Services, Status
-from sextant.wire.http.messages import Response, StreamingResponse
-from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
-from sextant.wire.limits import Limits, raise_open_files
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcError, GrpcServer, Health, Services, Status
+from sextant._shared.wire.http.messages import Response, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener, UnixListener
+from sextant._shared.wire.limits import Limits, raise_open_files
 from tests.support.certificates import Authority
 from tests.support.go_programs import built
 from tests.support.peers import find_peer, needs_peer

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.store.disk import appender, defragmentation, wal
+from sextant._systems.etcd.disk import appender, defragmentation, wal
 
 
 @pytest.fixture(autouse=True)

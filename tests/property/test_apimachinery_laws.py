@@ -8,16 +8,16 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from sextant.apimachinery import fieldset, managedfields, typed
-from sextant.apimachinery.fields import FieldRequirement, FieldSelector, parse_field_selector
-from sextant.apimachinery.jsonpath import JSONPathError, compile_template
-from sextant.apimachinery.labels import Requirement, Selector, SelectorError, parse_selector
-from sextant.apimachinery.meta import clone
-from sextant.apimachinery.patch import PatchError, merge, strategic_merge
-from sextant.apimachinery.patch import json as jsonpatch
-from sextant.apimachinery.quantity import Quantity, QuantityError
-from sextant.apimachinery.schema import check_structural, compile_schema
-from sextant.apimachinery.status import StatusError
+from sextant._shared.kube.apimachinery import fieldset, managedfields, typed
+from sextant._shared.kube.apimachinery.fields import FieldRequirement, FieldSelector, parse_field_selector
+from sextant._shared.kube.apimachinery.jsonpath import JSONPathError, compile_template
+from sextant._shared.kube.apimachinery.labels import Requirement, Selector, SelectorError, parse_selector
+from sextant._shared.kube.apimachinery.meta import clone
+from sextant._shared.kube.apimachinery.patch import PatchError, merge, strategic_merge
+from sextant._shared.kube.apimachinery.patch import json as jsonpatch
+from sextant._shared.kube.apimachinery.quantity import Quantity, QuantityError
+from sextant._shared.kube.apimachinery.schema import check_structural, compile_schema
+from sextant._shared.kube.apimachinery.status import StatusError
 
 pytestmark = pytest.mark.slow
 

@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import pytest
 
-from sextant._docker.streams.logs import LogQuery, read_log
-from sextant.cri._logs import files
-from sextant.cri._logs.files import LogReader
-from sextant.foundation.clock import SystemClock
-from sextant.node.logs.reader import LogOptions, stream_log, tail_text
-from sextant.telemetry.receivers.pod_logs.streams import Stream
+from sextant._shared.cri.logs import files
+from sextant._shared.cri.logs.files import LogReader
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.collector.receivers.pod_logs.streams import Stream
+from sextant._systems.containers.docker.streams.logs import LogQuery, read_log
+from sextant._systems.kubernetes.node.logs.reader import LogOptions, stream_log, tail_text
 
 STREAMS = {b"stdout": 1, b"stderr": 2}
 WORDS = (b"a", b" ", b"\r", b"\xff", "é".encode(), b" P ", b"\0", b"x" * 70)

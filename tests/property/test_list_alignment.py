@@ -2,7 +2,7 @@
 
 import random
 
-from sextant.api._workloads.alignment import aligned
+from sextant._shared.kube.kinds.workloads.alignment import aligned
 
 
 def test_removed_added_and_edited_items_are_all_that_differs():

@@ -8,17 +8,17 @@ import random
 import numpy as np
 import pytest
 
-from sextant.foundation.files import fsync_dir
-from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.head.exemplars import Exemplars
-from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
-from sextant.metrics.tsdb.scrape_appender import ScrapeAppender
-from sextant.metrics.tsdb.wal.replay import replay
-from sextant.metrics.tsdb.writer import Writer
-from sextant.prometheus.model.batch import Batch
-from sextant.prometheus.model.labels import labels_of
-from sextant.testing.faulty_disk import FaultyDisk
-from sextant.testing.power_loss import PowerLoss, Survival
+from sextant._shared.foundation.files.atomic import fsync_dir
+from sextant._shared.promlib.model.batch import Batch
+from sextant._shared.promlib.model.labels import labels_of
+from sextant._systems.prometheus.tsdb.core.options import Options
+from sextant._systems.prometheus.tsdb.head.exemplars import Exemplars
+from sextant._systems.prometheus.tsdb.head.last_timestamps import LastSampleLookup
+from sextant._systems.prometheus.tsdb.scrape_appender import ScrapeAppender
+from sextant._systems.prometheus.tsdb.wal.replay import replay
+from sextant._systems.prometheus.tsdb.writer import Writer
+from sextant._tools.testkit.faulty_disk import FaultyDisk
+from sextant._tools.testkit.power_loss import PowerLoss, Survival
 from tests.support.effort import scaled
 from tests.support.plain_selection import answer
 

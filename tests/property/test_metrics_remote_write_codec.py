@@ -12,22 +12,22 @@ from itertools import accumulate
 import pytest
 from google.protobuf.message import DecodeError
 
-from sextant.metrics.model.keyed import KeyedSamples
-from sextant.metrics.model.samples import STALE
-from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote._requests.decoding import decode_request
-from sextant.metrics.remote.compression import unpack
-from sextant.metrics.remote.write_batches import Part, request_body
-from sextant.metrics.tsdb.core.histogram_validation import is_valid
-from sextant.metrics.tsdb.disk import pages
-from sextant.metrics.tsdb.prometheus.histograms import decode_histograms, encode_histograms
-from sextant.metrics.tsdb.wal import records
-from sextant.prometheus._columns.columns import unpack_exemplar
-from sextant.prometheus._columns.keys import decode_key, encode_key
-from sextant.prometheus.model.batch import Exemplar
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
-from sextant.prometheus.model.labels import labels_of
-from sextant.prometheus.prompb import V1, V2
+from sextant._shared.promlib.columns.columns import unpack_exemplar
+from sextant._shared.promlib.columns.keys import decode_key, encode_key
+from sextant._shared.promlib.model.batch import Exemplar
+from sextant._shared.promlib.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
+from sextant._shared.promlib.model.labels import labels_of
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._systems.prometheus.model.keyed import KeyedSamples
+from sextant._systems.prometheus.model.samples import STALE
+from sextant._systems.prometheus.model.storage import Sample
+from sextant._systems.prometheus.remote.compression import unpack
+from sextant._systems.prometheus.remote.requests.decoding import decode_request
+from sextant._systems.prometheus.remote.write_batches import Part, request_body
+from sextant._systems.prometheus.tsdb.core.histogram_validation import is_valid
+from sextant._systems.prometheus.tsdb.disk import pages
+from sextant._systems.prometheus.tsdb.prometheus.histograms import decode_histograms, encode_histograms
+from sextant._systems.prometheus.tsdb.wal import records
 
 MANY = range(40, int(os.environ.get("SEXTANT_FUZZ_SEEDS", "1000")))
 SYMBOLS = ["", "__name__", "A", "a", "ab", "b", "größe", "x" * 130]

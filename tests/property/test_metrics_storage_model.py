@@ -10,16 +10,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.metrics.memory import MemoryStorage
-from sextant.metrics.model.samples import STALE, is_absent
-from sextant.metrics.model.storage import Sample
-from sextant.metrics.tsdb import Options, Storage
-from sextant.metrics.tsdb.core.options import HOUR, MINUTE
-from sextant.prometheus.model.batch import Batch
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
-from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.promlib.model.batch import Batch
+from sextant._shared.promlib.model.histogram import CounterResetHint, Histogram
+from sextant._shared.promlib.model.labels import Matcher, MatchOp, labels_of
+from sextant._systems.prometheus.memory import MemoryStorage
+from sextant._systems.prometheus.model.samples import STALE, is_absent
+from sextant._systems.prometheus.model.storage import Sample
+from sextant._systems.prometheus.tsdb import Options, Storage
+from sextant._systems.prometheus.tsdb.core.options import HOUR, MINUTE
 from tests.support.effort import scaled
 
 pytestmark = pytest.mark.slow

@@ -10,17 +10,17 @@ import pytest
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
-from sextant.metrics.config.sections import Otlp
-from sextant.metrics.remote.otlp import handler, translator
-from sextant.prometheus._otlp.protobuf_page import encode_value
-from sextant.prometheus._otlp.value_text import as_string
-from sextant.prometheus._otlp.walk import Walk
-from sextant.prometheus._otlp.write_requests import encode_histogram, requests_v1, requests_v2
-from sextant.prometheus.prompb import V1, V2
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
-from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
-from sextant.wire._otlp_compat.conform import with_valid_text
+from sextant._shared.promlib.otlp.protobuf_page import encode_value
+from sextant._shared.promlib.otlp.value_text import as_string
+from sextant._shared.promlib.otlp.walk import Walk
+from sextant._shared.promlib.otlp.write_requests import encode_histogram, requests_v1, requests_v2
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._shared.promlib.textparse.protobuf import MESSAGES
+from sextant._shared.wire.otlp_compat.conform import with_valid_text
+from sextant._systems.collector.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
+from sextant._systems.collector.exporters.prometheusremotewrite.translation import Translator
+from sextant._systems.prometheus.config.sections import Otlp
+from sextant._systems.prometheus.remote.otlp import handler, translator
 from tests.support.oracles import page_points, points
 from tests.support.otlp_fuzz import Requests, damaged, has_wrong_type, varint
 

@@ -10,20 +10,20 @@ from collections import Counter
 
 import pytest
 
-from sextant._diagnosis.services import backends, selector_of
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.apimachinery import meta
-from sextant.client import kubeconfig
-from sextant.client import resources as r
-from sextant.foundation import yamlio
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.programs import run
-from sextant.plan.consequences.transition import is_serving
-from sextant.plan.redaction import Redactor
-from sextant.plan.rehearsal import rehearsal
-from sextant.plan.source import read_only, read_snapshot
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client import resources as r
+from sextant._tools.diagnosis.services import backends, selector_of
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.programs import run
+from sextant._tools.plan.consequences.transition import is_serving
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support.peers import needs_peer
 from tests.support.plans import deployment, manifest, service
 

@@ -5,8 +5,8 @@ import random
 import pytest
 import re2
 
-from sextant.foundation.regex import PatternError, Regex
-from sextant.foundation.regex_linear import translate
+from sextant._shared.foundation.formats.regex import PatternError, Regex
+from sextant._shared.foundation.formats.regex_linear import translate
 from tests.support.effort import scaled
 
 ATOMS = (

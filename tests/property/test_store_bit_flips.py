@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, wal
-from sextant.store.disk.segment import HEADER_BYTES, open_segment
-from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from sextant.store.errors import CorruptLogError
-from sextant.store.local import local_engine
-from sextant.testing.power_loss import SECTOR
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd.disk import appender, wal
+from sextant._systems.etcd.disk.segment import HEADER_BYTES, open_segment
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from sextant._systems.etcd.errors import CorruptLogError
+from sextant._systems.etcd.local import local_engine
+from sextant._tools.testkit.power_loss import SECTOR
 from tests.support.effort import scaled
 
 FLIPS = scaled(120)

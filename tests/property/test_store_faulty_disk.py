@@ -14,20 +14,20 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.component import Status
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, defragmentation, wal
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.embedded import EngineOptions
-from sextant.store.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
-from sextant.store.errors import CorruptLogError, LogFailedError, Reason, RefusedError
-from sextant.store.local import local_engine
-from sextant.store.mvcc import HistoryLimits
-from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
-from sextant.testing.linearizability import Call, check_history
-from sextant.testing.power_loss import PowerLoss, Step, Survival
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.component import Status
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd.disk import appender, defragmentation, wal
+from sextant._systems.etcd.disk.wal import Durability, FileOptions
+from sextant._systems.etcd.embedded import EngineOptions
+from sextant._systems.etcd.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
+from sextant._systems.etcd.errors import CorruptLogError, LogFailedError, Reason, RefusedError
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.etcd.mvcc import HistoryLimits
+from sextant._tools.testkit.faulty_disk import Fault, FaultKind, FaultyDisk
+from sextant._tools.testkit.linearizability import Call, check_history
+from sextant._tools.testkit.power_loss import PowerLoss, Step, Survival
 from tests.support.effort import LONG
 from tests.support.overflow_rows import DELETE_MANY, MANY_KEYS, overflow_segments, put_many
 
@@ -337,7 +337,7 @@ async def ready(host):
 
 
 async def test_a_full_disk_serves_what_it_has_and_recovers(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.store.nospace.LOOK_SECONDS", 1000.0)  # the disk below is full in play only
+    monkeypatch.setattr("sextant._systems.etcd.nospace.LOOK_SECONDS", 1000.0)  # the disk below is full in play only
     directory = tmp_path / "store"
     with FaultyDisk(directory) as disk:
         engine = local_engine(directory, SystemClock(), OPTIONS)

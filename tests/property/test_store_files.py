@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import wal
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.embedded import EngineOptions
-from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest
-from sextant.store.local import local_engine
-from sextant.store.mvcc import HistoryLimits
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd.disk import wal
+from sextant._systems.etcd.disk.wal import Durability, FileOptions
+from sextant._systems.etcd.embedded import EngineOptions
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, RangeRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.etcd.mvcc import HistoryLimits
 from tests.support.effort import scaled
 
 ROUNDS = scaled(3)

@@ -13,8 +13,9 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.store.engine import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.etcd.engine import (
     Compare,
     CompareResult,
     CompareTarget,
@@ -29,10 +30,9 @@ from sextant.store.engine import (
     TxnRequest,
     TxnResponse,
 )
-from sextant.testing.gateway_client import GatewayClient, RequestRefusedError, UnknownOutcomeError
-from sextant.testing.linearizability import Call, NotLinearizableError, check_history
-from sextant.testing.store_model import Model
-from sextant.wire.http.client import HttpClient
+from sextant._tools.testkit.gateway_client import GatewayClient, RequestRefusedError, UnknownOutcomeError
+from sextant._tools.testkit.linearizability import Call, NotLinearizableError, check_history
+from sextant._tools.testkit.store_model import Model
 from tests.support.effort import scaled
 from tests.support.overflow_rows import DELETE_MANY, READ_AT_OVERFLOW, overflow_segments, put_many
 from tests.support.waits import until
@@ -56,8 +56,9 @@ class Server:
     async def start(self):
         arguments = ["run", "etcd", "--listen-client-urls=http://127.0.0.1:0", f"--data-dir={self.directory}"]
         # with files so small that they begin and are replaced all the time
-        code = "from sextant.store.disk import wal, appender; wal.SEGMENT_BYTES = 20_000; appender.ROOM_BYTES = 5000\n"
-        code += "import sys; from sextant.cli.main import main; sys.exit(main())"
+        code = "from sextant._systems.etcd.disk import wal, appender\n"
+        code += "wal.SEGMENT_BYTES = 20_000; appender.ROOM_BYTES = 5000\n"
+        code += "import sys; from sextant._tools.cli.main import main; sys.exit(main())"
         self.process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", code, *arguments, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
         )

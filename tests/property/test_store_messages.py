@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.store.engine import (
+from sextant._shared.wire.proto.codec import MAX_DEPTH, Kind, ProtoError, Schema, encode_varint, length_delimited
+from sextant._shared.wire.proto.jsonform import from_json, to_json
+from sextant._systems.etcd.engine import (
     DeleteRangeResponse,
     Event,
     EventType,
@@ -16,12 +18,10 @@ from sextant.store.engine import (
     StoreError,
     TxnResponse,
 )
-from sextant.store.etcd_proto import convert
-from sextant.store.etcd_proto.decode import decode_put
-from sextant.store.etcd_proto.encode import Headers, event_field, long_reply, reply
-from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.wire.proto.codec import MAX_DEPTH, Kind, ProtoError, Schema, encode_varint, length_delimited
-from sextant.wire.proto.jsonform import from_json, to_json
+from sextant._systems.etcd.etcd_proto import convert
+from sextant._systems.etcd.etcd_proto.decode import decode_put
+from sextant._systems.etcd.etcd_proto.encode import Headers, event_field, long_reply, reply
+from sextant._systems.etcd.etcd_proto.messages import SCHEMA
 
 pytestmark = pytest.mark.slow
 

@@ -14,10 +14,11 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.embedded import EngineOptions
-from sextant.store.engine import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.etcd.embedded import EngineOptions
+from sextant._systems.etcd.engine import (
     CompactedError,
     Compare,
     CompareResult,
@@ -34,13 +35,12 @@ from sextant.store.engine import (
     TxnRequest,
     WatchRequest,
 )
-from sextant.store.errors import RefusedError
-from sextant.store.etcd_client import EtcdEngine
-from sextant.store.local import local_engine
-from sextant.store.mvcc import HistoryLimits
-from sextant.store.server import StoreServer
-from sextant.testing.store_recording import RecordingEngine, is_verifying
-from sextant.wire.http.server import TCPListener
+from sextant._systems.etcd.errors import RefusedError
+from sextant._systems.etcd.etcd_client import EtcdEngine
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.etcd.mvcc import HistoryLimits
+from sextant._systems.etcd.server import StoreServer
+from sextant._tools.testkit.store_recording import RecordingEngine, is_verifying
 from tests.support.effort import scaled
 from tests.support.etcd_servers import etcd_server, etcd_version
 from tests.support.peers import needs_peer

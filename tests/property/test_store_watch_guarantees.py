@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import watchable_store as watch_module
-from sextant.store.embedded import EngineOptions
-from sextant.store.engine import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd import watchable_store as watch_module
+from sextant._systems.etcd.embedded import EngineOptions
+from sextant._systems.etcd.engine import (
     CompactedError,
     DeleteRangeRequest,
     Event,
@@ -26,11 +26,11 @@ from sextant.store.engine import (
     WatchClosedError,
     WatchRequest,
 )
-from sextant.store.local import local_engine
-from sextant.store.mvcc import HistoryLimits
-from sextant.testing.store_model import Model
-from sextant.testing.store_recording import RecordingEngine
-from sextant.testing.watch_validation import GUARANTEES, Committed, GuaranteeError, Seen, validate, validate_all
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.etcd.mvcc import HistoryLimits
+from sextant._tools.testkit.store_model import Model
+from sextant._tools.testkit.store_recording import RecordingEngine
+from sextant._tools.testkit.watch_validation import GUARANTEES, Committed, GuaranteeError, Seen, validate, validate_all
 from tests.support.effort import scaled
 
 SEEDS = range(scaled(4))

@@ -10,14 +10,14 @@ import pytest
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.metrics.v1.metrics_pb2 import ExponentialHistogramDataPoint, MetricsData, NumberDataPoint
 
-from sextant.foundation.clock import VirtualClock
-from sextant.telemetry._datapoints.metric import EXPONENTIAL_HISTOGRAM, SUM, Metric, metric_of, parse_point
-from sextant.telemetry._datapoints.table import StreamTable
-from sextant.telemetry.component import Payload, Signal
-from sextant.telemetry.pdata.shallow import count_decoded
-from sextant.telemetry.wireplan.views import PayloadView
-from sextant.testing.telemetry import Sink
-from sextant.testing.telemetry_data import payload, processor
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.collector.component import Payload, Signal
+from sextant._systems.collector.datapoints.metric import EXPONENTIAL_HISTOGRAM, SUM, Metric, metric_of, parse_point
+from sextant._systems.collector.datapoints.table import StreamTable
+from sextant._systems.collector.pdata.shallow import count_decoded
+from sextant._systems.collector.wireplan.views import PayloadView
+from sextant._tools.testkit.telemetry import Sink
+from sextant._tools.testkit.telemetry_data import payload, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import Requests, canonical, damaged, varint
 

@@ -7,12 +7,12 @@ from zoneinfo import ZoneInfo
 import pytest
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, LogsData
 
-from sextant.telemetry.ottl.functions.gotime import go_layout
-from sextant.telemetry.ottl.functions.strptime import strptime_layout
-from sextant.telemetry.ottl.functions.zones import in_effect, wall_clock_offset
-from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.records import encode_logs
-from sextant.telemetry.receivers.stanza.times import by_layout
+from sextant._systems.collector.ottl.functions.gotime import go_layout
+from sextant._systems.collector.ottl.functions.strptime import strptime_layout
+from sextant._systems.collector.ottl.functions.zones import in_effect, wall_clock_offset
+from sextant._systems.collector.receivers.stanza.entry import Entry
+from sextant._systems.collector.receivers.stanza.records import encode_logs
+from sextant._systems.collector.receivers.stanza.times import by_layout
 from tests.property.test_telemetry_wire_writer import message_of, pairs_of, some_map, some_text, some_value
 from tests.support.effort import scaled
 

@@ -9,27 +9,27 @@ from random import Random
 import pytest
 from google.protobuf.message import DecodeError
 
-from sextant.foundation.clock import VirtualClock
-from sextant.telemetry.component import CONNECTOR, Level, Payload, PermanentError, Signal
-from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.connectors.span_metrics.span_metrics import SpanMetrics
-from sextant.telemetry.meter import Instruments
-from sextant.telemetry.ottl.values import raw
-from sextant.telemetry.pdata.engine import prefers_encoded
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES, Client
-from sextant.telemetry.pdata.shallow import count_decoded, count_items
-from sextant.telemetry.pdata.validation import MalformedError, received
-from sextant.telemetry.pdata.wire_check import Checker
-from sextant.telemetry.pdata.wire_reader import read_key
-from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
-from sextant.telemetry.processors.tail_sampling.trace import EncodedTrace
-from sextant.telemetry.wireplan.compiler import UnplannedError
-from sextant.telemetry.wireplan.nodes import Memo
-from sextant.telemetry.wireplan.steps import run_steps
-from sextant.telemetry.wireplan.views import PayloadView
-from sextant.testing.telemetry import Sink, counted, settings_for
-from sextant.testing.telemetry_data import SinkOutlets, configured, items, payload, processor
-from sextant.wire._otlp_compat.conform import conformed
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.wire.otlp_compat.conform import conformed
+from sextant._systems.collector.component import CONNECTOR, Level, Payload, PermanentError, Signal
+from sextant._systems.collector.confmap.decoding import InvalidError
+from sextant._systems.collector.connectors.span_metrics.span_metrics import SpanMetrics
+from sextant._systems.collector.meter import Instruments
+from sextant._systems.collector.ottl.values import raw
+from sextant._systems.collector.pdata.engine import prefers_encoded
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES, Client
+from sextant._systems.collector.pdata.shallow import count_decoded, count_items
+from sextant._systems.collector.pdata.validation import MalformedError, received
+from sextant._systems.collector.pdata.wire_check import Checker
+from sextant._systems.collector.pdata.wire_reader import read_key
+from sextant._systems.collector.processors.tail_sampling.fragments import joined, split, split_encoded
+from sextant._systems.collector.processors.tail_sampling.trace import EncodedTrace
+from sextant._systems.collector.wireplan.compiler import UnplannedError
+from sextant._systems.collector.wireplan.nodes import Memo
+from sextant._systems.collector.wireplan.steps import run_steps
+from sextant._systems.collector.wireplan.views import PayloadView
+from sextant._tools.testkit.telemetry import Sink, counted, settings_for
+from sextant._tools.testkit.telemetry_data import SinkOutlets, configured, items, payload, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import INTEGERS, KEYS, Requests, canonical, damaged, random_processor
 

@@ -5,13 +5,13 @@ from random import Random
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.telemetry.component import Payload, PermanentError, Signal
-from sextant.telemetry.pdata import engine
-from sextant.telemetry.pdata.otlp_json import to_json
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.testing.telemetry import Sink, settings_for
-from sextant.testing.telemetry_data import SinkOutlets, connector, processor
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.collector.component import Payload, PermanentError, Signal
+from sextant._systems.collector.pdata import engine
+from sextant._systems.collector.pdata.otlp_json import to_json
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._tools.testkit.telemetry import Sink, settings_for
+from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import KEYS, Requests, canonical
 

@@ -8,7 +8,7 @@ from librt.strings import BytesWriter
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, LogsData
 
-from sextant.telemetry.pdata import wire_writer
+from sextant._systems.collector.pdata import wire_writer
 from tests.support.effort import scaled
 
 LENGTHS = (0, 1, 2, 5, 30, 118, 121, 123, 125, 126, 127, 128, 129, 16_380, 16_384)

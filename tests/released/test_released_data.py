@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation._records import from_record
-from sextant.runtime.image.store import Image
-from sextant.runtime.pods.state import State
+from sextant._shared.foundation.records import from_record
+from sextant._systems.containers.runtime.image.store import Image
+from sextant._systems.containers.runtime.pods.state import State
 from tests.support import filled_systems
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 from tests.support.recordings import (

@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.running_code import running_fingerprint
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.running_code import running_fingerprint
 from tests.e2e.test_e2e_unattended_upgrade import BROKEN_SUPERVISOR, Installation, start_workload, succeed
 from tests.support.clusters import Cluster, needs_kubectl, needs_node, network_namespace
 from tests.support.peers import needs_peer
@@ -20,7 +20,7 @@ async def require_ready(layout, expected):
         flag.touch()
         raise SextantError("a bug")
 """
-BROKEN_ONCE_THE_NODE_RUNS = ("cluster/upgrade/checks.py", FAILING_CHECK)
+BROKEN_ONCE_THE_NODE_RUNS = ("_cluster/upgrade/checks.py", FAILING_CHECK)
 
 
 def rules(cluster):

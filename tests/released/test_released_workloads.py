@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 from tests.support.recordings import renew_authorities, unpack
 

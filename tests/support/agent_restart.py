@@ -10,10 +10,10 @@ from pathlib import Path
 import dns.message
 import dns.query
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings, lock_holder, supervisor_pid
-from sextant.foundation.netns import open_socket
-from sextant.foundation.processes import is_stopped
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import load_settings, lock_holder, supervisor_pid
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._shared.foundation.linux.processes import is_stopped
 from tests.support.clusters import Kubectl, until
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.defaults.alertmanager import PROGRAMS
+from sextant._cluster.defaults.alertmanager import PROGRAMS
 from tests.support.peers import find_peer
 
 SMTP_PORT, HTTP_PORT = 2525, 8025

@@ -5,14 +5,14 @@ import base64
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import Limits
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import Limits
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 CLOCK = SystemClock()
 

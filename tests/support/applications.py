@@ -5,7 +5,7 @@ The faults are the recurring ones of public troubleshooting guides and threads, 
 
 from dataclasses import dataclass, field
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.clusters import IMAGE
 
 SERVE = "httpd -f -p 8080 -h /www"

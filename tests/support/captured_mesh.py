@@ -14,12 +14,12 @@ import re
 import ssl
 from typing import NamedTuple
 
-from sextant.mesh import Patch
-from sextant.mesh.ca.identity import Identity
-from sextant.mesh.generate.envoy import address, listener_filter, static_cluster
-from sextant.mesh.inject.bootstrap import bootstrap
-from sextant.testing.mesh import LocalMesh
-from sextant.testing.ports import free_port
+from sextant._systems.mesh.ca.identity import Identity
+from sextant._systems.mesh.generate.envoy import address, listener_filter, static_cluster
+from sextant._systems.mesh.inject.bootstrap import bootstrap
+from sextant._systems.mesh.model.patches import Patch
+from sextant._tools.testkit.mesh import LocalMesh
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY
 
 PROTOCOLS = ("http", "tcp", "tls", "auto")

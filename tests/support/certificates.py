@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
 
 _DAY = dt.timedelta(days=1)
 

@@ -9,11 +9,11 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-from sextant.client.cache.factory import InformerFactory
-from sextant.client.resources import CONFIGMAPS, ENDPOINTSLICES, SERVICES
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.dns.component import ClusterDNS
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.resources import CONFIGMAPS, ENDPOINTSLICES, SERVICES
+from sextant._systems.kubernetes.node.dns.component import ClusterDNS
+from sextant._tools.testkit.ports import free_port
 
 
 async def ask(port, name, kind="A", *, tcp=False, **options):

@@ -26,9 +26,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from sextant.client.kubeconfig import load_file
-from sextant.foundation.clock import SystemClock
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._tools.testkit.ports import free_port
 from tests.support.peers import find_peer
 from tests.support.privileges import why_unprivileged
 
@@ -106,7 +106,7 @@ class Cluster:
         assert started.code == 0, f"{started.err}\n{self.logs()}"
 
     def _let_sandboxes_record_coverage(self) -> None:
-        from sextant.cluster.systems import SYSTEMS  # needs Unix, and this module is imported everywhere
+        from sextant._cluster.systems import SYSTEMS  # needs Unix, and this module is imported everywhere
 
         grant = {"write": [str(Path(os.environ["COVERAGE_FILE"]).parent)]}
         self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.accept import TCPListener
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Request, Response
-from sextant.wire.http.server import HttpServer
-from sextant.wire.limits import Limits
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.accept import TCPListener
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Request, Response
+from sextant._shared.wire.http.server import HttpServer
+from sextant._shared.wire.limits import Limits
 from tests.support.peers import find_peer, needs_peer
 
 OURS = (sys.executable, "-m", "sextant", "run", "otelcol")

@@ -1,4 +1,4 @@
-"""Compose projects for the tests of ``sextant._project.compose_file``, as mappings from file name to text.
+"""Compose projects for the tests of ``sextant._tools.project.compose_file``, as mappings from file name to text.
 
 ``compose_projects.json`` records what ``docker compose config`` prints for each of ``VALID``. To record it again, run
 ``python -m tests.support.compose_projects`` with the peers installed.
@@ -9,8 +9,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from sextant._project.compose_file.loading import find_compose_files, load_model
-from sextant._project.sources.boundary import Boundary
+from sextant._tools.project.compose_file.loading import find_compose_files, load_model
+from sextant._tools.project.sources.boundary import Boundary
 from tests.support.peers import peer
 
 RECORDED = Path(__file__).with_suffix(".json")

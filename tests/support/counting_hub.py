@@ -10,11 +10,18 @@ import json
 import sys
 import tarfile
 
-from sextant.foundation.lifecycle import running
-from sextant.images.oci.manifest import OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of, write_manifest
-from sextant.images.oci.platform import host_platform
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.oci.manifest import (
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    digest_of,
+    write_manifest,
+)
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.registry_mocks import MockRegistry
 
 TAGS = ("one", "two", "three")

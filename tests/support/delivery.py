@@ -7,7 +7,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.clusters import Cluster, Result, network_namespace, until
 from tests.support.egress import allow_list
 from tests.support.git_servers import git

@@ -1,6 +1,6 @@
 """An administrator's allow-list for tests whose objects name mock servers and files of their own."""
 
-from sextant.client.resources import CONFIGMAPS
+from sextant._shared.kube.client.resources import CONFIGMAPS
 
 
 def allow_list(*entries) -> dict:

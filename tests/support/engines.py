@@ -5,6 +5,6 @@ import pytest
 
 @pytest.fixture(params=["decoded", "encoded"])
 def each_engine(request, monkeypatch):
-    from sextant.telemetry.pdata import engine
+    from sextant._systems.collector.pdata import engine
 
     monkeypatch.setattr(engine, "preferred", engine.Engine(request.param))

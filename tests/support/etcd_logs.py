@@ -1,10 +1,10 @@
 """Write-ahead logs as an etcd writes them, for tests."""
 
-from sextant.foundation.crc32c import checksum
-from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.store.etcd_wal import read_raft_log
-from sextant.store.etcd_wal.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
-from sextant.wire.proto.codec import encode_varint
+from sextant._shared.foundation.formats.crc32c import checksum
+from sextant._shared.wire.proto.codec import encode_varint
+from sextant._systems.etcd.etcd_proto.messages import SCHEMA
+from sextant._systems.etcd.etcd_wal import read_raft_log
+from sextant._systems.etcd.etcd_wal.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 
 MEMBER, CLUSTER = 2**63 + 5, 9
 ADD, REMOVE, UPDATE, ADD_LEARNER = range(4)

@@ -10,8 +10,8 @@ import urllib.request
 from pathlib import Path
 from typing import NamedTuple
 
-from sextant.store.etcd_client import EtcdOptions
-from sextant.testing.ports import free_port
+from sextant._systems.etcd.etcd_client import EtcdOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.peers import find_peer, needs_peer
 
 ETCD = find_peer("etcd")

@@ -3,8 +3,8 @@
 import math
 from itertools import accumulate, pairwise
 
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.wire.proto.codec import encode_varint, length_delimited
+from sextant._shared.promlib.textparse.protobuf import MESSAGES
+from sextant._shared.wire.proto.codec import encode_varint, length_delimited
 
 CONTENTS = ("counter", "gauge", "summary", "untyped", "histogram", "histogram")
 UNKNOWN_FIELD = b"\xa2\x06\x01x"

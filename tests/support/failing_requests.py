@@ -3,8 +3,8 @@
 Each span is its name, its kind, its parent's position, its attributes, and None or its status message and exception.
 """
 
-from sextant.telemetry.component import Signal
-from sextant.testing.telemetry_data import payload
+from sextant._systems.collector.component import Signal
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support.browsers import MARKUP
 from tests.support.pod_output import PYTHON
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 
 CLOCK = SystemClock()
 

@@ -9,7 +9,7 @@ from tests.support.clusters import Cluster, Result, until
 LAUNCHER = """
 import os, sys
 sys.addaudithook(lambda event, arguments: (event, *arguments[:1]) == ("import", "click") and os.mkdir({mark!r}))
-from sextant.cli import launch
+from sextant._tools.cli import launch
 launch()
 """
 COLD = {"SEXTANT_FORK_SERVER": "0"}

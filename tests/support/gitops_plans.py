@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from sextant.plan._gitops.change import GitOpsOptions, gitops
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
+from sextant._tools.plan.gitops.change import GitOpsOptions, gitops
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
 
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system", "namespace": "flux-system"}
 CHART = {

@@ -9,9 +9,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from sextant.foundation import yamlio
-from sextant.plan._gitops.charts import packed
-from sextant.plan._gitops.sources import Sources
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.plan.gitops.charts import packed
+from sextant._tools.plan.gitops.sources import Sources
 
 VALUES_TEMPLATE = """\
 apiVersion: v1

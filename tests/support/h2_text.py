@@ -2,10 +2,10 @@
 
 import struct
 
-from sextant.wire.http.h2 import events, frames
-from sextant.wire.http.h2.connection import Connection
-from sextant.wire.http.hpack import Decoder, encode_plain
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2 import events, frames
+from sextant._shared.wire.http.h2.connection import Connection
+from sextant._shared.wire.http.hpack import Decoder, encode_plain
+from sextant._shared.wire.limits import H2Limits
 
 KINDS = [
     "DATA",

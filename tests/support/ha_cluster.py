@@ -22,9 +22,9 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.foundation.cgroups import CgroupTree
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.process_status import Phase, load_states
+from sextant._shared.foundation.linux.cgroups import CgroupTree
 from tests.support.clusters import Cluster, Result, network_namespace, until
 
 NETWORK = "192.0.2"

@@ -7,12 +7,12 @@ import random
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources
-from sextant.client.rest import Selection
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.rest import Selection
+from sextant._shared.wire.http.messages import TransportError
 from tests.support.clusters import IMAGE
 
 CLOCK = SystemClock()

@@ -18,14 +18,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.cluster.wiring.nodeconfig import node_config, runtime_config
-from sextant.foundation.clock import Clock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.foundation.netns import open_socket
-from sextant.node.net.network import NodeNetwork
-from sextant.runtime.net.bridge import BridgeNetwork
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, load_settings
+from sextant._cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant._shared.foundation.clock import Clock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.containers.runtime.net.bridge import BridgeNetwork
+from sextant._systems.kubernetes.node.net.network import NodeNetwork
 from tests.support.clusters import why_no_node
 
 _CLONE_NEWNS, _CLONE_NEWNET = 0x20000, 0x40000000

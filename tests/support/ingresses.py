@@ -2,8 +2,8 @@
 
 import base64
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.ca.authority import Authority
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.mesh.ca.authority import Authority
 
 AUTHORITY = Authority.create("tests", SystemClock().now())
 NGINX = "nginx.ingress.kubernetes.io/"

@@ -4,14 +4,14 @@ import asyncio
 import json
 import re
 
-from sextant.mesh.ca.identity import Identity
-from sextant.mesh.generate.envoy import address, static_cluster
-from sextant.mesh.inject.bootstrap import bootstrap
-from sextant.mesh.inject.pods import InjectionConfig, inject
-from sextant.testing.mesh import LocalMesh
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.mesh.ca.identity import Identity
+from sextant._systems.mesh.generate.envoy import address, static_cluster
+from sextant._systems.mesh.inject.bootstrap import bootstrap
+from sextant._systems.mesh.inject.pods import InjectionConfig, inject
+from sextant._tools.testkit.mesh import LocalMesh
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY
 
 

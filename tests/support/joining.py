@@ -2,12 +2,12 @@
 
 from cryptography import x509
 
-from sextant.api._machine_keys import TOKEN_GROUP
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, SECRETS
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.join import enrol
-from sextant.node.machine.tls_bootstrap import pin_of
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.join import enrol
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, SECRETS
+from sextant._shared.kube.kinds.machine_keys import TOKEN_GROUP
+from sextant._systems.kubernetes.node.machine.tls_bootstrap import pin_of
 
 JOIN_CONTROLLERS = (
     "certificatesigningrequest-signing-controller",

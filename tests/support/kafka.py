@@ -10,7 +10,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.certificates import Authority
 from tests.support.peers import PEERS
 

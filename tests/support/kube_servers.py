@@ -6,7 +6,7 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.etcd_servers import Server
 from tests.support.peers import find_peer
 

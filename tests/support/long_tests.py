@@ -16,36 +16,40 @@ from tests.support.tiers import possible_tiers
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = "src/sextant/"
+GROUPS = ("_tools", "_systems", "_systems/kubernetes", "_systems/containers", "_shared", "_shared/kube")
 
 WORDS = {
-    "_compose": "ownership",
-    "_diagnosis": "why",
-    "_docker/buildkit": "buildkit",
-    "_project": "build_secrets compose dev docker_link ownership publish",
-    "addons": "camera delivery inference instrumentation pipelines policies supply_chain tracing",
-    "api": "kubectl invalid_input python_client",
-    "apiserver": "kubectl key_rotation kubernetes_versions logins python_client security",
-    "cli": "docs everyday kubectl",
-    "client": "operator",
-    "cluster": "bundled_parts chaos company_machine failing_start e2e_faults ha machines nodes released resilience",
-    "cluster/_capture": "backups databases snapshots",
-    "cluster/alertmanager": "alerts",
-    "cluster/offsite": "site",
-    "cluster/rootless": "rootless",
-    "cluster/snapshots": "ownership snapshots",
-    "cluster/supervision": "backups missing_disks site upgrade",
-    "cluster/upgrade": "ownership upgrade",
-    "controllers": "autoscaling workloads",
-    "dev": "build_secrets compose docker_link publish",
-    "foundation/_platform": "like_macos windows",
-    "images": "build_secrets builds pulls registry",
-    "metrics": "alerts promql",
-    "node": "coredns csi flows host pod volumes way_in",
-    "runtime": "containerd pod pulls single_owner",
-    "simulation": "cert_manager chart_check local test_command test_containers test_leftovers",
-    "telemetry": "otelcol visibility",
+    "_cluster": "bundled_parts chaos company_machine failing_start e2e_faults ha machines nodes released resilience",
+    "_cluster/addons": "camera delivery inference instrumentation pipelines policies supply_chain tracing",
+    "_cluster/alertmanager": "alerts",
+    "_cluster/capture": "backups databases snapshots",
+    "_cluster/offsite": "site",
+    "_cluster/rootless": "rootless",
+    "_cluster/snapshots": "ownership snapshots",
+    "_cluster/supervision": "backups missing_disks site upgrade",
+    "_cluster/upgrade": "ownership upgrade",
+    "_shared/foundation/platform": "like_macos windows",
+    "_shared/images": "build_secrets builds pulls registry",
+    "_shared/kube/client": "operator",
+    "_shared/kube/kinds": "api kubectl invalid_input python_client",
+    "_shared/promlib": "prometheus",
+    "_systems/collector": "otelcol telemetry visibility",
+    "_systems/containers/docker/buildkit": "buildkit",
+    "_systems/containers/runtime": "containerd pod pulls single_owner",
+    "_systems/etcd": "store",
+    "_systems/kubernetes/apiserver": "kubectl key_rotation kubernetes_versions logins python_client security",
+    "_systems/kubernetes/controllers": "autoscaling workloads",
+    "_systems/kubernetes/node": "coredns csi flows host pod volumes way_in",
+    "_systems/prometheus": "alerts metrics promql",
+    "_tools/cli": "docs everyday kubectl",
+    "_tools/compose": "ownership",
+    "_tools/dev": "build_secrets compose docker_link publish",
+    "_tools/diagnosis": "why",
+    "_tools/project": "build_secrets compose dev docker_link ownership publish",
+    "_tools/simulation": "cert_manager chart_check local test_command test_containers test_leftovers",
+    "_tools/testkit": "testing",
 }
-"""By package: the words in the paths of its tests, besides the name of its top-level package."""
+"""By package: the words in the paths of its tests, besides its own name."""
 BUILD_FILES = ("Makefile", "hatch_build.py", "pyproject.toml", "requirements.lock", "scripts/")
 
 PEERS = {
@@ -78,6 +82,14 @@ def has_word(path: str, word: str) -> bool:
     return f"_{word}_" in path.replace("/", "_").replace(".", "_")
 
 
+def package_of(path: str) -> str:
+    """Return the package of a source that the layers name, such as ``_systems/kubernetes/node``."""
+    first, *rest = path.removeprefix(PACKAGE).split("/")
+    while first in GROUPS and rest:
+        first = f"{first}/{rest.pop(0)}"
+    return first.removesuffix(".py")
+
+
 def words_of(changed: str) -> set[str]:
     if changed.startswith(BUILD_FILES):
         return {"install"}
@@ -86,7 +98,7 @@ def words_of(changed: str) -> set[str]:
     if not changed.startswith(PACKAGE):
         return set()
     inner = changed.removeprefix(PACKAGE)
-    words = {inner.partition("/")[0].lstrip("_")}
+    words = {package_of(changed).rpartition("/")[2].lstrip("_")}
     for package, listed in WORDS.items():
         if inner.startswith(f"{package}/"):
             words.update(listed.split())

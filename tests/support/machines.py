@@ -16,7 +16,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from sextant.foundation.cgroups import CgroupTree, Limits
+from sextant._shared.foundation.linux.cgroups import CgroupTree, Limits
 from tests.support.clusters import Cluster, until
 
 DISK_BYTES, INODES, MEMORY_BYTES, PIDS = 400 << 20, 8192, 1536 << 20, 1500

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from sextant.foundation import yamlio
-from sextant.mesh.inject.image import ImageError, find_envoy
-from sextant.mesh.model.kinds import KINDS
-from sextant.mesh.model.push_context import World
-from sextant.mesh.sources.cluster import follow_settings
-from sextant.mesh.sources.files import apply, configs_of
+from sextant._shared.foundation.formats import yamlio
+from sextant._systems.mesh.inject.image import ImageError, find_envoy
+from sextant._systems.mesh.model.kinds import KINDS
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.sources.cluster import follow_settings
+from sextant._systems.mesh.sources.files import apply, configs_of
 
 try:
     ENVOY = str(find_envoy())

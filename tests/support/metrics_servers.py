@@ -20,10 +20,10 @@ from urllib.parse import urlencode
 
 from google.protobuf.proto import serialize_length_prefixed
 
-from sextant.foundation.clock import SystemClock
-from sextant.metrics.remote.otlp.translator import Translator
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.promlib.textparse.protobuf import MESSAGES
+from sextant._systems.prometheus.remote.otlp.translator import Translator
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import until
 
 CLOCK = SystemClock()

@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
-from sextant.foundation.lifecycle import running
-from sextant.node.plugins import protocols
-from sextant.wire.grpc import GRPC_LIMITS, Services
-from sextant.wire.grpc.stubs import serve_stream, serve_unary
-from sextant.wire.http.server import HttpServer, UnixListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc import GRPC_LIMITS, Services
+from sextant._shared.wire.grpc.stubs import serve_stream, serve_unary
+from sextant._shared.wire.http.server import HttpServer, UnixListener
+from sextant._systems.kubernetes.node.plugins import protocols
 
 
 @asynccontextmanager

@@ -6,10 +6,10 @@ import struct
 
 import pytest
 
-from sextant.addons.inference.config import InferenceConfig
-from sextant.addons.inference.server import InferenceServer
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
+from sextant._cluster.addons.inference.config import InferenceConfig
+from sextant._cluster.addons.inference.server import InferenceServer
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
 
 pytest.importorskip("onnxruntime", reason="onnxruntime is not installed")
 parser = pytest.importorskip("onnx.parser")

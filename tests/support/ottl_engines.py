@@ -4,15 +4,15 @@ import logging
 
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.telemetry.component import Signal
-from sextant.telemetry.ottl.functions.standard import functions_for
-from sextant.telemetry.ottl.statements import ErrorMode, Parser, StatementSequence
-from sextant.telemetry.pdata.engine import prefers_encoded
-from sextant.telemetry.pdata.payload import NOBODY
-from sextant.telemetry.wireplan.compiler import PlanCompiler, Planner
-from sextant.telemetry.wireplan.nodes import ITEM, node_of
-from sextant.telemetry.wireplan.steps import Edit, run_steps
-from sextant.telemetry.wireplan.views import PayloadView
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.ottl.functions.standard import functions_for
+from sextant._systems.collector.ottl.statements import ErrorMode, Parser, StatementSequence
+from sextant._systems.collector.pdata.engine import prefers_encoded
+from sextant._systems.collector.pdata.payload import NOBODY
+from sextant._systems.collector.wireplan.compiler import PlanCompiler, Planner
+from sextant._systems.collector.wireplan.nodes import ITEM, node_of
+from sextant._systems.collector.wireplan.steps import Edit, run_steps
+from sextant._systems.collector.wireplan.views import PayloadView
 
 
 def parser(environment):

@@ -2,9 +2,9 @@
 
 import os
 
-from sextant.store.disk.segment import OVERFLOW_VERSION, open_segment
-from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from sextant.store.mvcc import MAX_SUB
+from sextant._systems.etcd.disk.segment import OVERFLOW_VERSION, open_segment
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from sextant._systems.etcd.mvcc import MAX_SUB
 
 MANY_KEYS = [b"many/%04d" % number for number in range(MAX_SUB + 20)]
 READ_MANY = RangeRequest(b"many/", b"many0")

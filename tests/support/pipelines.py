@@ -1,8 +1,8 @@
 """The pipelines controller beside a test cluster, and the objects that it works on."""
 
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.runs import condition_of
-from sextant.foundation.lifecycle import running
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.runs import condition_of
+from sextant._shared.foundation.lifecycle import running
 
 TASK = {"steps": [{"image": "localhost/unused", "script": "true"}]}
 

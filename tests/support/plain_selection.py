@@ -1,7 +1,7 @@
 """Selects series without the selection cache, as the reference for the fast paths."""
 
-from sextant.metrics.model.storage import SeriesGroup
-from sextant.metrics.tsdb.core.merge import MergedSeriesSet
+from sextant._systems.prometheus.model.storage import SeriesGroup
+from sextant._systems.prometheus.tsdb.core.merge import MergedSeriesSet
 
 
 def answer(sources, matchers, start, end):

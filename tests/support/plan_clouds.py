@@ -1,11 +1,11 @@
 """Plans without kubectl, on snapshots that are made to look like those of a cloud."""
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.plan.copy.contents import completed
-from sextant.plan.model import Applied
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.simulation.nodes import NodeSpec
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.copy.contents import completed
+from sextant._tools.plan.model import Applied
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support.plans import apply, database, manifest
 
 ZONE = "topology.kubernetes.io/zone"

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import yaml
 
-from sextant.client.discovery import Discovery
-from sextant.plan.model import Gap, Snapshot
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._tools.plan.model import Gap, Snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 
 
 def deployment(name: str, replicas=2, container=None, kind="Deployment", spec=None, **pod_spec) -> dict:

@@ -6,13 +6,13 @@ from itertools import count
 
 import orjson
 
-from sextant.client.stored_telemetry import search
-from sextant.cluster.bundled.telemetry_route import TelemetryRoute
-from sextant.foundation.clock import SystemClock
-from sextant.telemetry.component import Signal
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.telemetry_data import exporter, receiver
-from sextant.wire.http.client import HttpClient
+from sextant._cluster.bundled.telemetry_route import TelemetryRoute
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.stored_telemetry import search
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.collector.component import Signal
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.telemetry_data import exporter, receiver
 from tests.support.telemetry import started
 
 _TICKS = count()

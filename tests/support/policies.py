@@ -1,10 +1,10 @@
 """Policies of Kyverno and Gatekeeper for tests of ``sextant plan``, and a way to ask for their verdicts."""
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import ResourceType
-from sextant.plan._policies.judge import Judge
-from sextant.plan._policies.model import Inventory, Request
-from sextant.plan.model import Snapshot
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.model import Snapshot
+from sextant._tools.plan.policies.judge import Judge
+from sextant._tools.plan.policies.model import Inventory, Request
 from tests.support.plans import deployment, manifest
 
 TAGGED = "object.spec.containers.all(c, !c.image.endsWith(':latest'))"

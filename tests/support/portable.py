@@ -17,8 +17,8 @@ from tests.support.tiers import marked_tier
 HAS_CHOSEN_TIERS = pytest.StashKey[bool]()
 UNIT_TESTS = Path(__file__).parents[1] / "unit"
 FOLDERS = (
-    *("foundation", "wire", "store", "client", "cli", "simulation", "explore", "plan", "console"),
-    *("api", "apimachinery", "apiserver", "controllers", "scheduler", "diagnosis", "testing"),
+    *("foundation", "wire", "etcd", "client", "cli", "simulation", "explore", "plan", "console"),
+    *("kinds", "apimachinery", "apiserver", "controllers", "scheduler", "diagnosis", "testkit"),
 )
 
 NEEDS_LINUX = {

@@ -90,7 +90,7 @@ def use_resources():
 
 
 def use_console():
-    from sextant.console.web.router import TOKEN_HEADER
+    from sextant._tools.console.web.router import TOKEN_HEADER
 
     cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
     browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), cookies)
@@ -145,7 +145,7 @@ def envtest():
 
 
 def fail_as_a_suite():
-    from sextant.testing.kube_apiserver import Commands, started
+    from sextant._tools.testkit.kube_apiserver import Commands, started
 
     async def suite():
         commands = Commands([os.environ["TEST_ASSET_KUBE_APISERVER"]], [os.environ["TEST_ASSET_ETCD"]])

@@ -3,15 +3,15 @@
 import math
 import random
 
-from sextant.metrics.model.samples import STALE
-from sextant.metrics.model.storage import Sample
-from sextant.metrics.promql import ValueType
-from sextant.metrics.promql.evaluation.operators import ARITHMETIC, TRIMS
-from sextant.metrics.promql.evaluation.ranges import ANCHORED, SMOOTHED
-from sextant.metrics.promql.syntax.ast import COMPARISONS, SET_OPERATORS
-from sextant.metrics.promql.syntax.functions import AGGREGATORS, AGGREGATORS_WITH_PARAMETER, FUNCTIONS
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
-from sextant.prometheus.model.labels import labels_of
+from sextant._shared.promlib.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
+from sextant._shared.promlib.model.labels import labels_of
+from sextant._systems.prometheus.model.samples import STALE
+from sextant._systems.prometheus.model.storage import Sample
+from sextant._systems.prometheus.promql import ValueType
+from sextant._systems.prometheus.promql.evaluation.operators import ARITHMETIC, TRIMS
+from sextant._systems.prometheus.promql.evaluation.ranges import ANCHORED, SMOOTHED
+from sextant._systems.prometheus.promql.syntax.ast import COMPARISONS, SET_OPERATORS
+from sextant._systems.prometheus.promql.syntax.functions import AGGREGATORS, AGGREGATORS_WITH_PARAMETER, FUNCTIONS
 
 SCRAPES, INTERVAL = 48, 10_000
 RANGE_FUNCTIONS = sorted(name for name, one in FUNCTIONS.items() if ValueType.MATRIX in one.arguments)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sextant.wire.proto.codec import ProtoError, encode_varint, read_varint
+from sextant._shared.wire.proto.codec import ProtoError, encode_varint, read_varint
 
 _LENGTH_DELIMITED = 2
 _FIXED = {1: 8, 5: 4}

@@ -8,8 +8,9 @@ from typing import Any
 
 import orjson
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf.fields import (
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.protobuf.fields import (
     MAX_DEPTH,
     Field,
     ProtobufError,
@@ -17,8 +18,7 @@ from sextant.apimachinery.protobuf.fields import (
     is_plain_list,
     resolve,
 )
-from sextant.foundation.jsonio import JSONObject
-from sextant.wire.proto.codec import ProtoError, decode_varint
+from sextant._shared.wire.proto.codec import ProtoError, decode_varint
 
 # Takes what the wire holds: an int for varints, else bytes.
 Decode = Callable[[Any, int], Any]

@@ -9,10 +9,17 @@ from typing import Any
 
 import orjson
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf.fields import MAGIC, Field, fields_of, is_plain_list, message_of, resolve
-from sextant.foundation.jsonio import JSONObject
-from sextant.wire.proto.codec import encode_varint
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.protobuf.fields import (
+    MAGIC,
+    Field,
+    fields_of,
+    is_plain_list,
+    message_of,
+    resolve,
+)
+from sextant._shared.wire.proto.codec import encode_varint
 
 # From a value that is not None to what stands in the wire behind tag and length.
 Encode = Callable[[Any], bytes]

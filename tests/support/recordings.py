@@ -23,7 +23,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, Result, until
 
 FOLDER = CHECKOUT / "tests/released/recordings"

@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.main import cli
-from sextant.foundation.lifecycle import running
-from sextant.images.content import ContentStore
-from sextant.images.local import load_image
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.reference import Reference, parse_reference
-from sextant.images.policy.model import parse_policy
-from sextant.images.policy.verifier import verify_image
-from sextant.images.registry.server import RegistryConfig, RegistryServer
-from sextant.images.remote.access import Access
-from sextant.images.signing.attach import sign
-from sextant.images.signing.keys import PrivateKey
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.reference import Reference, parse_reference
+from sextant._shared.images.policy.model import parse_policy
+from sextant._shared.images.policy.verifier import verify_image
+from sextant._shared.images.registry.server import RegistryConfig, RegistryServer
+from sextant._shared.images.remote.access import Access
+from sextant._shared.images.signing.attach import sign
+from sextant._shared.images.signing.keys import PrivateKey
+from sextant._tools.cli.main import cli
 from tests.support.cli_runner import CliRunner
 from tests.support.peers import peer
 

@@ -6,12 +6,19 @@ import json
 from base64 import b64encode
 from urllib.parse import parse_qs
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, Descriptor, digest_of, write_manifest
-from sextant.images.oci.platform import host_platform
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.oci.manifest import (
+    OCI_CONFIG,
+    OCI_INDEX,
+    OCI_MANIFEST,
+    Descriptor,
+    digest_of,
+    write_manifest,
+)
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 
 class NotingClock(SystemClock):

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from sextant import __version__
-from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since
+from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since, package_of
 from tests.support.resuming import Results
 from tests.vm.layers import HOST_ARCHITECTURE, PYTHON
 from tests.vm.profiles import ALL_PROFILES, Profile
@@ -132,7 +132,7 @@ class Step:
         """Name what differs from the tested commits. A step that resumed, or took an earlier wheel, tested several."""
         try:
             commits = set(self._commits.read_text().split())
-            changed = {package_of(path) for commit in commits for path in changed_since(commit)}
+            changed = {subject_of(path) for commit in commits for path in changed_since(commit)}
         except FileNotFoundError, subprocess.CalledProcessError:
             return "unknown, since the tested commit is not found"
         return " ".join(sorted(changed)) or "nothing"
@@ -166,10 +166,10 @@ class Step:
         self._outcome.write_text(f"{'failed' if code else 'passed'} {when}\n")
 
 
-def package_of(path: str) -> str:
+def subject_of(path: str) -> str:
     """Return a source's package, and for any other file its entry at the top of the checkout."""
     if path.startswith(PACKAGE):
-        return "sextant." + path.removeprefix(PACKAGE).partition("/")[0].removesuffix(".py")
+        return "sextant." + package_of(path).replace("/", ".")
     return path.partition("/")[0]
 
 

@@ -12,14 +12,14 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.net.bridge import BridgeConfig
-from sextant.runtime.server import RuntimeServer
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.containers.runtime.config import RuntimeConfig
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig
+from sextant._systems.containers.runtime.server import RuntimeServer
 from tests.support.privileges import why_unprivileged
 
 IMAGE = "test.local/busybox:1"

@@ -1,7 +1,8 @@
 """Manifests and look-ups for tests of simulated clusters."""
 
-from sextant.client.resources import CORE_EVENTS, PODS
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
+from sextant._shared.kube.client.resources import CORE_EVENTS, PODS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 
 
 def simulated(count=1, clock=None, **options):

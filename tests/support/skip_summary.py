@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from sextant.cluster._doctor.fixes import allow_user_namespaces
+from sextant._cluster.doctor.fixes import allow_user_namespaces
 from tests.support.skips import reason_of
 
 BY_NAME = "scripts/install/install_peers.sh .venv/bin/python"

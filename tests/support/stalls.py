@@ -9,7 +9,7 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 
 TICK = 0.002
 LONGEST_STEP = 0.01

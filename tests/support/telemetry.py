@@ -6,10 +6,10 @@ from typing import Any
 
 from opentelemetry.proto.profiles.v1development.profiles_pb2 import ProfilesData
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import Consumer, Signal
-from sextant.testing.telemetry import Sink
-from sextant.testing.telemetry_data import items, receiver
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.collector.component import Consumer, Signal
+from sextant._tools.testkit.telemetry import Sink
+from sextant._tools.testkit.telemetry_data import items, receiver
 
 
 @asynccontextmanager

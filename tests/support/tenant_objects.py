@@ -1,13 +1,13 @@
 """Namespaced objects that name an address or a file, and the systems that act on them."""
 
-from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKRUNS
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.client.resources import ResourceType
-from sextant.foundation.lifecycle import running
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
+from sextant._cluster.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
 from tests.support.onnxmodels import serving
 
 MODELS = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")

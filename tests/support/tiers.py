@@ -33,7 +33,7 @@ FOLDERS = {
 MARKS_OF_FILE = re.compile(r"^pytestmark = .*(\n .*)*", re.MULTILINE)
 MARK_OF_ALL_CASES = re.compile(r" \[?pytest\.mark\.(slow|ci|long)\b(?!\()")
 IS_COMPILED = find_spec("sextant__mypyc") is not None
-OF_COMPILED_MODULES = ("tests/unit/store/", "tests/unit/telemetry/", "tests/unit/wire/", "tests/property/")
+OF_COMPILED_MODULES = ("tests/unit/etcd/", "tests/unit/collector/", "tests/unit/wire/", "tests/property/")
 CASES_SEEN = pytest.StashKey[Counter[str]]()
 CASE_NUMBER = pytest.StashKey[int]()
 TIER = pytest.StashKey[str]()

@@ -3,11 +3,11 @@
 import copy
 from dataclasses import dataclass
 
-from sextant.api.kinds import catalog
-from sextant.apimachinery.gvk import parse_api_version
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import ResourceType
-from sextant.client.rest import WriteOptions
+from sextant._shared.kube.apimachinery.gvk import parse_api_version
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._shared.kube.kinds.kinds import catalog
 
 DRY_RUN = WriteOptions(dry_run=True)
 ACCEPTED = ""

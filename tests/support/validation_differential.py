@@ -24,12 +24,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from sextant.api.kinds import catalog
-from sextant.apimachinery import fieldset
-from sextant.apimachinery.gvk import parse_api_version
-from sextant.foundation import yamlio
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery import fieldset
+from sextant._shared.kube.apimachinery.gvk import parse_api_version
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
 from tests.support.peers import find_peer
 from tests.support.validation_mutations import Mutation, mutations_of
 

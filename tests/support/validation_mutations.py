@@ -3,7 +3,7 @@
 import copy
 from typing import Any, NamedTuple
 
-from sextant.api import schemas
+from sextant._shared.kube.kinds import schemas
 
 REMOVE = "<remove>"
 _SERVER_METADATA = {"managedFields", "resourceVersion", "uid", "creationTimestamp", "selfLink", "namespace"}

@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 import orjson
 
-from sextant.api.kinds import catalog
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import DEPLOYMENTS, NODES, PODS
-from sextant.client.rest import STRATEGIC_PATCH
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant._shared.kube.client.rest import STRATEGIC_PATCH
+from sextant._shared.kube.kinds.kinds import catalog
 
 
 class Case(NamedTuple):

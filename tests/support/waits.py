@@ -2,7 +2,7 @@
 
 import inspect
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 
 
 async def becomes(probe, wanted=True, seconds=40, pause=0.02):

@@ -92,7 +92,7 @@ def set_aside(folder):
 
 def lost(folder, files):
     """Return the files that are not disposable, and nowhere to be found with their content and no wider mode."""
-    from sextant._project.copy_back.names import with_suffix  # a container has no Sextant
+    from sextant._tools.project.copy_back.names import with_suffix  # a container has no Sextant
 
     archived = set_aside(folder)
 

@@ -3,18 +3,18 @@
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.xds.discovery_server import Discovery
-from sextant.mesh.xds.exchange import Exchange
-from sextant.mesh.xds.messages import SCHEMA, decode_delta_request, decode_request
-from sextant.mesh.xds.planning import Planner
-from sextant.mesh.xds.quarantine import Quarantine
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Dependency, Resource, snapshot_of
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.accept import TCPListener
-from sextant.wire.proto.codec import Schema
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.server import GrpcServer
+from sextant._shared.wire.http.accept import TCPListener
+from sextant._shared.wire.proto.codec import Schema
+from sextant._systems.mesh.xds.discovery_server import Discovery
+from sextant._systems.mesh.xds.exchange import Exchange
+from sextant._systems.mesh.xds.messages import SCHEMA, decode_delta_request, decode_request
+from sextant._systems.mesh.xds.planning import Planner
+from sextant._systems.mesh.xds.quarantine import Quarantine
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Dependency, Resource, snapshot_of
 
 ADS = "/envoy.service.discovery.v3.AggregatedDiscoveryService/{}AggregatedResources"
 RESPONSES = Schema("""

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.clusters import Result, until
 from tests.vm.layers import DIES_WITH_PARENT
 from tests.vm.profiles import QEMU, Profile

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sextant.foundation._platform import locks
+from sextant._shared.foundation.platform import locks
 from tests.support import wheels
 from tests.support.package_clients import copy_client_settings
 

@@ -13,11 +13,11 @@ from bench.matrix._control_plane import objects
 from bench.matrix._control_plane.objects import new, pod
 from bench.matrix._control_plane.servers import Pairs, Plane, Row, Step, eventually, group_of, serving_tls
 from bench.matrix._runner import Group, sized
-from sextant.apiserver.pki.cluster import ClusterPKI, PairFiles
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.ports import free_port
-from sextant.wire import jws
-from sextant.wire.http.messages import Request, Response
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.wire import jws
+from sextant._shared.wire.http.messages import Request, Response
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI, PairFiles
+from sextant._tools.testkit.ports import free_port
 
 _WHO_AM_I = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 _ISSUER_PORT_FILE = "issuer-port"

@@ -14,8 +14,8 @@ from bench.matrix._control_plane.kinds import usual_objects
 from bench.matrix._control_plane.objects import new, pod
 from bench.matrix._control_plane.servers import Plane, Row, Step, group_of, serving_tls
 from bench.matrix._runner import Group, sized
-from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.messages import Request, Response
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.wire.http.messages import Request, Response
 
 COVERED_BY = {
     "NamespaceLifecycle": "verb/create",

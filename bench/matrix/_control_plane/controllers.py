@@ -12,7 +12,7 @@ from bench.matrix._control_plane.kinds import usual_objects
 from bench.matrix._control_plane.objects import new, pod
 from bench.matrix._control_plane.servers import Plane, Row, Step, each, group_of, new_namespace
 from bench.matrix._runner import Group, sized
-from sextant.foundation.jsonio import JSONObject
+from sextant._shared.foundation.formats.jsonio import JSONObject
 
 _ONLY_OURS = ("service-lb-controller", "node-gateway-approving-controller", "local-volume-provisioner")
 WITHOUT_ROW = {

@@ -8,8 +8,8 @@ from bench.matrix._control_plane import objects
 from bench.matrix._control_plane.objects import address
 from bench.matrix._control_plane.servers import Plane, Row, Step, group_of
 from bench.matrix._runner import IS_SMOKE, Group
-from bench.metrics._servers import scaled
-from sextant.foundation.jsonio import JSONObject
+from bench.prometheus._servers import scaled
+from sextant._shared.foundation.formats.jsonio import JSONObject
 from tests.support.validation_differential import valid_objects
 
 WITHOUT_ROW = {"PodGroup": "a beta kind, which is off by default", "Workload": "a beta kind, which is off by default"}

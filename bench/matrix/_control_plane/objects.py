@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from bench.control_plane.apiserver import replica
-from sextant.api.kinds import catalog
-from sextant.foundation.jsonio import JSONObject
+from bench.kubernetes.apiserver import replica
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.kinds.kinds import catalog
 
 RBAC = "rbac.authorization.k8s.io"
 TOKEN_SECRET = "0123456789abcdef"

@@ -6,17 +6,17 @@ from typing import Any
 
 import orjson
 
-from bench.control_plane.apiserver import widget, widget_definition
+from bench.kubernetes.apiserver import widget, widget_definition
 from bench.matrix._control_plane import objects
 from bench.matrix._control_plane.kinds import usual_objects
 from bench.matrix._control_plane.objects import new, pod
 from bench.matrix._control_plane.servers import Plane, Row, Step, each, eventually, group_of
 from bench.matrix._runner import Group, sized
-from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
-from sextant.apimachinery.protobuf.encoding import encode_envelope
-from sextant.apiserver.handlers.patch import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH
-from sextant.foundation import yamlio
-from sextant.foundation.jsonio import JSONObject
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
+from sextant._shared.kube.apimachinery.protobuf.encoding import encode_envelope
+from sextant._systems.kubernetes.apiserver.handlers.patch import APPLY_PATCH, JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH
 
 SUBRESOURCES_WITHOUT_ROW = dict.fromkeys(
     ("attach", "exec", "log", "portforward", "proxy"), "the server only relays a stream of a node or a pod"

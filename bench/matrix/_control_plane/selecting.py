@@ -12,9 +12,9 @@ from bench.matrix._control_plane import objects
 from bench.matrix._control_plane.kinds import row_name, usual_objects
 from bench.matrix._control_plane.servers import Plane, Row, Step, each, group_of, new_namespace
 from bench.matrix._runner import Group, sized
-from sextant.api.kinds import Resource, catalog
-from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
-from sextant.foundation.jsonio import JSONObject
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
+from sextant._shared.kube.kinds.kinds import Resource, catalog
 
 WITHOUT_ROW = dict.fromkeys(
     ("Namespace/name", "PersistentVolumeClaim/name", "PersistentVolume/name", "ReplicaSet/status.replicas"),

@@ -20,21 +20,21 @@ from bench._machine import CLOCK, scratch
 from bench._peers import program
 from bench.matrix._outputs import difference
 from bench.matrix._runner import Group, Measure, Outcome, timed
-from bench.metrics._servers import PEERS, Processes
-from sextant.api.kinds import catalog
-from sextant.apimachinery.gvk import parse_api_version
-from sextant.apiserver.handlers.patch import MERGE_PATCH
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.client import kubeconfig
-from sextant.client.endpoint import connect
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
-from sextant.testing.ports import free_port
-from sextant.wire.http.accept import TCPListener
-from sextant.wire.http.messages import ClientResponse, Request, Response, Transport
-from sextant.wire.http.server import HttpServer
-from sextant.wire.tls import ServerTLS
+from bench.prometheus._servers import PEERS, Processes
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.gvk import parse_api_version
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._shared.wire.http.accept import TCPListener
+from sextant._shared.wire.http.messages import ClientResponse, Request, Response, Transport
+from sextant._shared.wire.http.server import HttpServer
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.handlers.patch import MERGE_PATCH
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
+from sextant._tools.testkit.ports import free_port
 
 ETCD = PEERS / "etcd-3.6/etcd"
 APISERVER, CONTROLLER_MANAGER = (

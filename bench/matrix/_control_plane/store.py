@@ -12,12 +12,12 @@ from typing import Any
 from bench._machine import CLOCK, scratch
 from bench.matrix._control_plane.servers import COMMANDS, Step, compare_steps, each, require_peers
 from bench.matrix._runner import Group, Measure, Outcome, sized
-from bench.metrics._servers import Processes
-from sextant.store.engine import prefix_end
-from sextant.store.etcd_proto.messages import ENUMS, messages_of
-from sextant.testing.ports import free_port
-from sextant.wire.grpc import GrpcChannel, GrpcError
-from sextant.wire.proto.codec import Fields
+from bench.prometheus._servers import Processes
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError
+from sextant._shared.wire.proto.codec import Fields
+from sextant._systems.etcd.engine import prefix_end
+from sextant._systems.etcd.etcd_proto.messages import ENUMS, messages_of
+from sextant._tools.testkit.ports import free_port
 
 WITHOUT_ROW = dict.fromkeys(
     ("MemberAdd", "MemberPromote", "MemberRemove", "MemberUpdate", "MoveLeader", "Downgrade"),

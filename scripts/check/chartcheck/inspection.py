@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.client import resources
-from sextant.client.rest import RestClient
-from sextant.foundation.jsonio import JSONObject
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.rest import RestClient
 
 _RESOURCES = (
     resources.PODS,

@@ -5,7 +5,7 @@ from typing import Literal
 
 import msgspec
 
-from sextant.foundation.terminal import escape_terminal
+from sextant._shared.foundation.terminal import escape_terminal
 
 Kind = Literal["check", "install", "not-started", "uninstall", "empty-mount", "no-endpoints", "no-node"]
 Status = Literal["error", "failed", "warning", "ok"]

@@ -3,14 +3,14 @@
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
-from sextant.apimachinery.status import suppress_status
-from sextant.client.discovery import Discovery
-from sextant.client.resources import CONFIGMAPS, PODS, SECRETS
-from sextant.client.rest import RestClient, WriteOptions
-from sextant.foundation import yamlio
-from sextant.foundation.clock import timeout
-from sextant.foundation.jsonio import JSONObject
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.foundation.clock import timeout
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.kube.apimachinery.status import suppress_status
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import CONFIGMAPS, PODS, SECRETS
+from sextant._shared.kube.client.rest import RestClient, WriteOptions
 
 IMAGE = "sextant.local/standin:1"
 POLL_SECONDS = 0.5

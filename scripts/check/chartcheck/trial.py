@@ -15,12 +15,13 @@ import orjson
 from chartcheck import sandbox, standins
 from chartcheck.inspection import Inventory, Symptom, keyless_sources
 from chartcheck.report import Kind, Problem, Result, Trial, progress
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_client_config
-from sextant.client.rest import RestClient
-from sextant.cluster.layout import Layout
-from sextant.foundation import exit_codes, yamlio
-from sextant.foundation.jsonio import JSONObject
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation import exit_codes
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.rest import RestClient
 
 SEXTANT = (sys.executable, "-m", "sextant")
 ENDPOINT_SECONDS = 10

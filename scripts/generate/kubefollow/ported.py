@@ -17,38 +17,63 @@ class Part(NamedTuple):
 
 
 PARTS = (
-    Part("pod-security", "apiserver/podsecurity/standards.py", "pod-security-admission", "policy/*.go"),
+    Part(
+        "pod-security",
+        "_systems/kubernetes/apiserver/podsecurity/standards.py",
+        "pod-security-admission",
+        "policy/*.go",
+    ),
     Part(
         "cel",
-        "apimachinery/cel/library api/_versions/older_cel.py",
+        "_shared/kube/apimachinery/cel/library _shared/kube/kinds/versions/older_cel.py",
         "apiserver",
         "pkg/cel/environment/base.go pkg/cel/library/*.go",
     ),
-    Part("defaults", "api/defaults", "kubernetes", "pkg/apis/*/v[0-9]/defaults.go"),
+    Part("defaults", "_shared/kube/kinds/defaults", "kubernetes", "pkg/apis/*/v[0-9]/defaults.go"),
     Part(
         "validation",
-        "api/strategies api/traits.py api/_versions/gates.py",
+        "_shared/kube/kinds/strategies _shared/kube/kinds/traits.py _shared/kube/kinds/versions/gates.py",
         "kubernetes",
         "pkg/apis/*/validation/*.go pkg/registry/*/*/strategy.go pkg/api/*/*.go",
     ),
     Part(
         "custom-resources",
-        "apiserver/crd",
+        "_systems/kubernetes/apiserver/crd",
         "apiextensions-apiserver",
         "pkg/apis/apiextensions/validation/*.go pkg/registry/*/strategy.go",
     ),
-    Part("columns", "api/printers", "kubernetes", "pkg/printers/internalversion/printers.go"),
+    Part("columns", "_shared/kube/kinds/printers", "kubernetes", "pkg/printers/internalversion/printers.go"),
     Part(
         "admission",
-        "apiserver/admission",
+        "_systems/kubernetes/apiserver/admission",
         "kubernetes",
         "pkg/kubeapiserver/options/plugins.go plugin/pkg/admission/**/admission.go",
     ),
-    Part("flow-control", "api/bootstrap/flow_control.py", "apiserver", "pkg/apis/flowcontrol/bootstrap/default.go"),
-    Part("controllers", "controllers/program/names.py", "kubernetes", "cmd/kube-controller-manager/names/*.go"),
-    Part("scheduler", "scheduler/config scheduler/plugins", "kubernetes", "pkg/scheduler/apis/config/v1/default*.go"),
-    Part("node-features", "node/machine/registration.py", "component-helpers", "nodedeclaredfeatures/features/**/*.go"),
-    Part("kubelet-configuration", "node/kubeletconfig.py", "kubelet", "config/v1beta1/types.go"),
+    Part(
+        "flow-control",
+        "_shared/kube/kinds/bootstrap/flow_control.py",
+        "apiserver",
+        "pkg/apis/flowcontrol/bootstrap/default.go",
+    ),
+    Part(
+        "controllers",
+        "_systems/kubernetes/controllers/program/names.py",
+        "kubernetes",
+        "cmd/kube-controller-manager/names/*.go",
+    ),
+    Part(
+        "scheduler",
+        "_systems/kubernetes/scheduler/config _systems/kubernetes/scheduler/plugins",
+        "kubernetes",
+        "pkg/scheduler/apis/config/v1/default*.go",
+    ),
+    Part(
+        "node-features",
+        "_systems/kubernetes/node/machine/registration.py",
+        "component-helpers",
+        "nodedeclaredfeatures/features/**/*.go",
+    ),
+    Part("kubelet-configuration", "_systems/kubernetes/node/kubeletconfig.py", "kubelet", "config/v1beta1/types.go"),
     Part("cri", "cri runtime node", "cri-api", "pkg/apis/runtime/v1/api.proto"),
 )
 

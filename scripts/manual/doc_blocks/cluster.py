@@ -6,12 +6,12 @@ import re
 import msgspec
 
 from doc_blocks import names, table
-from sextant.api._versions.gates import GATES
-from sextant.cluster.bundled.parts import PARTS
-from sextant.cluster.defaults.config_files import ALERTS_FILE
-from sextant.cluster.supervision.backup_schedule import Schedule
-from sextant.foundation.config import read_mapping
-from sextant.node.kubeletconfig import _Document
+from sextant._cluster.bundled.parts import PARTS
+from sextant._cluster.defaults.config_files import ALERTS_FILE
+from sextant._cluster.supervision.backup_schedule import Schedule
+from sextant._shared.foundation.config import read_mapping
+from sextant._shared.kube.kinds.versions.gates import GATES
+from sextant._systems.kubernetes.node.kubeletconfig import _Document
 
 
 def alerts() -> str:

@@ -13,12 +13,14 @@ import msgspec
 import yaml
 
 from doc_blocks import names, table
-from sextant._project.compose_file.schema import SERVICE_KEYS
-from sextant.addons.inference.config import Source, Stage
-from sextant.apimachinery.admission import Review, admission_rule
-from sextant.cli._compose.link import docker
-from sextant.cli.main import cli
-from sextant.client.controller import Context, Operator, crd
+from sextant._cluster.addons.inference.config import Source, Stage
+from sextant._shared.kube.apimachinery.admission import Review, admission_rule
+from sextant._shared.kube.client.controller.custom import crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.reconciliation import Context
+from sextant._tools.cli.compose.link import docker
+from sextant._tools.cli.main import cli
+from sextant._tools.project.compose_file.schema import SERVICE_KEYS
 
 SOURCE = Path(__file__).resolve().parents[3] / "src/sextant"
 
@@ -62,12 +64,12 @@ def _flags(command: click.Command) -> str:
 
 
 def pipeline_tasks() -> str:
-    tasks = yaml.safe_load_all((SOURCE / "addons/pipelines/catalogue.yaml").read_text())
+    tasks = yaml.safe_load_all((SOURCE / "_cluster/addons/pipelines/catalogue.yaml").read_text())
     return names(task["metadata"]["name"] for task in tasks)
 
 
 def instrumentation_packages() -> str:
-    assets = SOURCE / "addons/instrumentation/assets"
+    assets = SOURCE / "_cluster/addons/instrumentation/assets"
     python, nodejs, java = ((assets / f"{name}.lock").read_text() for name in ("python", "nodejs", "java"))
     python_sdks = re.findall(r"(\S+) opentelemetry-sdk==(\S+)", python)
     (nodejs_sdk,) = re.findall(r"sdk-trace-node (\S+)", nodejs)

@@ -5,10 +5,10 @@ from collections import UserDict
 from itertools import groupby
 
 from doc_blocks import names, table
-from sextant.mesh.model.config import Config
-from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
-from sextant.mesh.validation.messages import CODES
-from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT
+from sextant._systems.mesh.model.config import Config
+from sextant._systems.mesh.model.ingress_annotations import PREFIX, annotations_of
+from sextant._systems.mesh.validation.messages import CODES
+from sextant._systems.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT
 
 
 def analysis_codes() -> str:

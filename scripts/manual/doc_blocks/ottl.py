@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 from doc_blocks import names, table
-from sextant.telemetry.ottl.functions.standard import converters_for, functions_for
-from sextant.telemetry.ottl.paths.contexts import CONTEXTS
-from sextant.telemetry.ottl.paths.fields import Entry
-from sextant.telemetry.ottl.signature import Function
+from sextant._systems.collector.ottl.functions.standard import converters_for, functions_for
+from sextant._systems.collector.ottl.paths.contexts import CONTEXTS
+from sextant._systems.collector.ottl.paths.fields import Entry
+from sextant._systems.collector.ottl.signature import Function
 
 
 def paths() -> str:

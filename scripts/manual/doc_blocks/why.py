@@ -4,8 +4,8 @@ import inspect
 from collections.abc import Iterable
 
 from doc_blocks import table
-from sextant._diagnosis.catalog import BUILTIN_RULES
-from sextant._diagnosis.rule import Rule
+from sextant._tools.diagnosis.catalog import BUILTIN_RULES
+from sextant._tools.diagnosis.rule import Rule
 
 
 def rules() -> str:

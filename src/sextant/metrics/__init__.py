@@ -1,15 +1,35 @@
-"""The metrics server: scraping, storage, PromQL and alerting. Upstream counterpart: Prometheus.
+"""Stored metrics, the PromQL engine, and plug-ins for service discovery."""
 
-``Database`` reads stored samples without a server.
-"""
+from sextant._shared.promlib.config.fields import Settings
+from sextant._shared.promlib.discovery.target_group import TargetGroup
+from sextant._systems.prometheus.database import Answer, Database
+from sextant._systems.prometheus.memory import MemoryStorage
+from sextant._systems.prometheus.model.storage import Queryable, Sample
+from sextant._systems.prometheus.promql import (
+    Engine,
+    Limits,
+    Options,
+    ParseError,
+    ParserOptions,
+    QueryError,
+    Result,
+    parse_selector,
+)
 
-from typing import TYPE_CHECKING
-
-from sextant.foundation.deferred import deferred_exports
-
-if TYPE_CHECKING:
-    from sextant.metrics.database import Answer as Answer
-    from sextant.metrics.database import Database as Database
-
-__all__ = ["Answer", "Database"]
-__getattr__ = deferred_exports(__name__, dict.fromkeys(__all__, ".database"))
+__all__ = [
+    "Answer",
+    "Database",
+    "Engine",
+    "Limits",
+    "MemoryStorage",
+    "Options",
+    "ParseError",
+    "ParserOptions",
+    "QueryError",
+    "Queryable",
+    "Result",
+    "Sample",
+    "Settings",
+    "TargetGroup",
+    "parse_selector",
+]

@@ -1,4 +1,1 @@
-"""The scheduler: queue, vectorized scheduling cycle, plug-ins and explanations.
-
-Upstream counterpart: kube-scheduler.
-"""
+"""The scheduler's extension points."""

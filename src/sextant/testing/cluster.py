@@ -1,10 +1,10 @@
-"""A test cluster in the caller's event loop: the real API server, controllers and scheduler, and simulated nodes."""
+"""A test cluster in the caller's event loop."""
 
-from sextant.foundation.jsonio import JSONObject
-from sextant.simulation.cluster import ADMIN, MASTERS, Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec, Taint, default_nodes, load_nodes
-from sextant.simulation.outcomes import PodRule, load_pod_rules
-from sextant.simulation.settling import NotSettledError
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._tools.simulation.cluster import ADMIN, MASTERS, Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec, Taint, default_nodes, load_nodes
+from sextant._tools.simulation.outcomes import PodRule, load_pod_rules
+from sextant._tools.simulation.settling import NotSettledError
 
 __all__ = [
     "ADMIN",

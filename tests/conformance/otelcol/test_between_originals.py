@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from sextant.telemetry.component import Signal
-from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry_data import payload
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.ottl.walk import ITEMS, RESOURCES, SCOPES
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, needs_otelcol, post
 from tests.support.effort import scaled
 

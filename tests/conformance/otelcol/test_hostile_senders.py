@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from sextant.telemetry.component import Signal
-from sextant.telemetry.exporters.otlp.exporter import METHODS
-from sextant.telemetry.net.compression import ENCODINGS, compress
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry_data import payload
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError, Status
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.limits import raise_open_files
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError, Status
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.limits import raise_open_files
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.exporters.otlp.exporter import METHODS
+from sextant._systems.collector.net.compression import ENCODINGS, compress
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry_data import payload
 from tests.support.collectors import OURS, PROTOBUF, collector_process, post
 from tests.support.effort import scaled
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Request, Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Request, Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.testkit.ports import free_port
 from tests.support.collectors import ORIGINAL, OURS, collector_process, needs_otelcol, post
 
 pytestmark = pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 import yaml
 
-from sextant.telemetry.component import Signal
-from sextant.telemetry.expr.functions import FUNCTIONS, ITEMWISE
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.expr.functions import FUNCTIONS, ITEMWISE
 from tests.conformance.otelcol.test_same_output import difference, flattened, written
 from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, eventually, needs_otelcol
 from tests.support.effort import EFFORT

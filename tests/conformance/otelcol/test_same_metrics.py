@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from sextant.telemetry.component import Signal
-from sextant.testing.telemetry_data import payload
+from sextant._systems.collector.component import Signal
+from sextant._tools.testkit.telemetry_data import payload
 from tests.conformance.otelcol.test_same_output import Case, difference, outputs
 from tests.support.collectors import ORIGINAL, OURS, needs_otelcol
 from tests.support.effort import scaled

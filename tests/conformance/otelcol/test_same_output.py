@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 import yaml
 
-from sextant.telemetry.component import Signal
-from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES
-from sextant.telemetry.pdata.validation import received
-from sextant.testing.ports import free_port
-from sextant.testing.telemetry_data import payload, plain
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.ottl.walk import ITEMS, RESOURCES, SCOPES
+from sextant._systems.collector.pdata.validation import received
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.telemetry_data import payload, plain
 from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, eventually, needs_otelcol, post
 
 pytestmark = [needs_otelcol, pytest.mark.slow, pytest.mark.timeout(600)]

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from sextant.telemetry.component import Signal
-from sextant.testing.collector import RunningCollector, collector
-from sextant.testing.telemetry_data import items
+from sextant._systems.collector.component import Signal
+from sextant._tools.testkit.collector import RunningCollector, collector
+from sextant._tools.testkit.telemetry_data import items
 from tests.support.peers import PEERS, find_peer
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]

@@ -2,7 +2,7 @@
 # Downloads what test_e2e_instrumentation.py serves as its registries, and its applications' libraries, to the peers' folder.
 # Needs npm and Maven. PYTHON names the interpreter that runs the tests.
 set -eu
-locks=$(cd "$(dirname "$0")/../../../src/sextant/addons/instrumentation/assets" && pwd)
+locks=$(cd "$(dirname "$0")/../../../src/sextant/_cluster/addons/instrumentation/assets" && pwd)
 python=${PYTHON:-$locks/../../../../../.venv/bin/python}
 target=${SEXTANT_PEERS:-${XDG_CACHE_HOME:-$HOME/.cache}/sextant/peers}/instrumentation
 mkdir -p "$target/wheels" "$target/tarballs" "$target/node" "$target/jars"

@@ -1,6 +1,6 @@
 import pytest_asyncio
 
-from sextant.testing.mesh import LocalMesh
+from sextant._tools.testkit.mesh import LocalMesh
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

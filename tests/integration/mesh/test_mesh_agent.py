@@ -8,14 +8,14 @@ from contextlib import suppress
 import pytest
 import pytest_asyncio
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.testing.mesh import MeshError
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.server import GrpcServer, Services
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc.server import GrpcServer, Services
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.testkit.mesh import MeshError
+from sextant._tools.testkit.ports import free_port
 from tests.support.injected_mesh import InjectedMesh
 from tests.support.meshes import needs_envoy, obj, settings
 from tests.support.waits import becomes
@@ -151,7 +151,7 @@ async def test_tcp_connections_are_counted_and_logged_once(mesh, tmp_path):
 
 @pytest.mark.ci
 async def test_the_bytes_of_open_connections_are_counted_once(monkeypatch):
-    monkeypatch.setattr("sextant.mesh.generate.stats.TCP_REPORT_SECONDS", 0.2)
+    monkeypatch.setattr("sextant._systems.mesh.generate.stats.TCP_REPORT_SECONDS", 0.2)
     port, request = free_port(), b"GET / HTTP/1.1\r\nHost: db\r\n\r\n"
     egress = f"egress: [{{port: {{number: {port}, protocol: TCP, name: db}}, hosts: ['*/*']}}]"
 

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 import pytest_asyncio
 
-from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
-from sextant.mesh.model.push_context import World
+from sextant._systems.mesh.inject.pods import InjectionConfig, inject_manifest
+from sextant._systems.mesh.model.push_context import World
 from tests.support.captured_mesh import PODS, PROTOCOLS, SERVERS, CapturedMesh, client_hello
 from tests.support.effort import scaled
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings

@@ -6,21 +6,21 @@ import hashlib
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.lookup import find
-from sextant.foundation.lifecycle import running
-from sextant.mesh.model.kinds import KINDS
-from sextant.mesh.server.basic_auth import CHECK, BasicAuthService
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.control import PushController
-from sextant.mesh.server.pilot import Pilot
-from sextant.mesh.server.standby import Standby
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.basic_auth import basic_header
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.wire.grpc.server import GrpcServer
+from sextant._shared.wire.http.basic_auth import basic_header
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.mesh.model.kinds import KINDS
+from sextant._systems.mesh.server.basic_auth import CHECK, BasicAuthService
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.control import PushController
+from sextant._systems.mesh.server.pilot import Pilot
+from sextant._systems.mesh.server.standby import Standby
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.ingresses import ingress, ingress_class, secret
 from tests.support.injected_mesh import InjectedMesh
 from tests.support.meshes import needs_envoy, obj, settings

@@ -8,14 +8,14 @@ import struct
 
 import pytest
 
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.inject.pods import InjectionConfig, inject
-from sextant.mesh.model.auto_addresses import auto_address
-from sextant.mesh.model.service_registry import services_in
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import LISTENER
-from sextant.testing.ports import free_port
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.inject.pods import InjectionConfig, inject
+from sextant._systems.mesh.model.auto_addresses import auto_address
+from sextant._systems.mesh.model.service_registry import services_in
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import LISTENER
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY, needs_envoy, obj, world_of
 from tests.support.waits import becomes
 

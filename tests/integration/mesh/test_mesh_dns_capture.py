@@ -9,13 +9,13 @@ import struct
 import subprocess
 from contextlib import ExitStack
 
-from sextant.foundation.netns import open_socket
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.inject.capture import PROXY_USER, ruleset
-from sextant.mesh.inject.dns import dns_ruleset
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import LISTENER
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.inject.capture import PROXY_USER, ruleset
+from sextant._systems.mesh.inject.dns import dns_ruleset
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import LISTENER
 from tests.support.hosts import needs_own_host, on_own_host, sh, uplink
 from tests.support.meshes import ENVOY, needs_envoy, obj, world_of
 from tests.support.waits import becomes

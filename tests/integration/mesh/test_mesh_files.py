@@ -8,12 +8,12 @@ from contextlib import contextmanager
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.mesh.generate.envoy import address
-from sextant.mesh.inject.bootstrap import bootstrap
-from sextant.mesh.model.push_context import World
-from sextant.mesh.sources.files import DirectorySource, ManifestError
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.formats import yamlio
+from sextant._systems.mesh.generate.envoy import address
+from sextant._systems.mesh.inject.bootstrap import bootstrap
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.sources.files import DirectorySource, ManifestError
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import until
 from tests.support.meshes import ENVOY, needs_envoy, obj
 

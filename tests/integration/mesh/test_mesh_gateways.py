@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock
 import pytest
 import pytest_asyncio
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.ca.authority import Authority
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError, WebSocketResponse
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError, WebSocketResponse
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
+from sextant._systems.mesh.ca.authority import Authority
 from tests.support.meshes import needs_envoy, obj, settings
 
 pytestmark = [

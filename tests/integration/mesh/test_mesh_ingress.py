@@ -10,18 +10,18 @@ import bcrypt
 import pytest
 import pytest_asyncio
 
-from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.generate._ingress_access import ACCESS
-from sextant.mesh.kubernetes.ingress_notices import notices
-from sextant.mesh.model._host_owners import earlier_routes_record
-from sextant.mesh.model.config import GATEWAY_HOSTS_KEY, RULE_HOSTS_KEY, TLS_HOSTS_KEY
-from sextant.mesh.model.ingress_tls import OWNERS_NAME
-from sextant.testing.mesh import LocalMesh
-from sextant.wire.http.basic_auth import basic_header
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError, WebSocketResponse
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.kinds.ingress_annotations import DEFAULT_CERTIFICATE
+from sextant._shared.wire.http.basic_auth import basic_header
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError, WebSocketResponse
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
+from sextant._systems.mesh.generate.ingress_access import ACCESS
+from sextant._systems.mesh.kubernetes.ingress_notices import notices
+from sextant._systems.mesh.model.config import GATEWAY_HOSTS_KEY, RULE_HOSTS_KEY, TLS_HOSTS_KEY
+from sextant._systems.mesh.model.host_owners import earlier_routes_record
+from sextant._systems.mesh.model.ingress_tls import OWNERS_NAME
+from sextant._tools.testkit.mesh import LocalMesh
 from tests.support.ingresses import AUTHORITY, NGINX, annotated, certificate, ingress, ingress_class, secret
 from tests.support.meshes import needs_envoy, obj, settings
 

@@ -3,15 +3,15 @@
 import pytest
 import pytest_asyncio
 
-from sextant._diagnosis.collector import collect
-from sextant._diagnosis.engine import diagnose
-from sextant.client import resources as r
-from sextant.client.lookup import find
-from sextant.cluster.bundled.component import BundledConfig, BundledObjects
-from sextant.foundation.lifecycle import running
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.bundled.component import BundledConfig, BundledObjects
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.lookup import find
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
+from sextant._tools.diagnosis.collector import collect
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.ingresses import certificate, ingress, ingress_class, secret
 from tests.support.meshes import needs_envoy
 from tests.support.waits import becomes

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL
-from sextant.testing.mesh import LocalMesh
+from sextant._systems.mesh.model.ingress import LOCALHOST_NAMES_LABEL
+from sextant._tools.testkit.mesh import LocalMesh
 from tests.support.ingresses import certificate, ingress, ingress_class
 from tests.support.meshes import needs_envoy, obj, settings
 

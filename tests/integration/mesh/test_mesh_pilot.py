@@ -15,15 +15,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, SCHEMA
-from sextant.mesh.xds.documents import document_of, message
-from sextant.mesh.xds.resources import CLUSTER, SECRET
-from sextant.mesh.xds.types import message_class
-from sextant.testing.kube_apiserver import SEXTANT, Commands, started
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError
-from sextant.wire.tls import ClientTLS
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError
+from sextant._shared.wire.tls import ClientTLS
+from sextant._systems.mesh.ca.issuer import CREATE_CERTIFICATE, SCHEMA
+from sextant._systems.mesh.xds.documents import document_of, message
+from sextant._systems.mesh.xds.resources import CLUSTER, SECRET
+from sextant._systems.mesh.xds.types import message_class
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, started
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 from tests.support.effort import LONG
 from tests.support.meshes import obj

@@ -4,12 +4,12 @@ import asyncio
 import contextlib
 import json
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.inject.bootstrap import pod_bootstrap
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.mesh.inject.bootstrap import pod_bootstrap
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY, needs_envoy
 
 pytestmark = needs_envoy

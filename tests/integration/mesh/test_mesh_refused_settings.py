@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from sextant.testing.ports import free_port
+from sextant._tools.testkit.ports import free_port
 
 
 def test_a_refused_field_in_the_config_map_stops_the_start(cluster, tmp_path):

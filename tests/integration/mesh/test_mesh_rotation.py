@@ -3,14 +3,14 @@
 import asyncio
 import json
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.files import write_atomic
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.inject.bootstrap import TOKEN_DIRECTORY, TRUST_DIRECTORY, pod_bootstrap, trust_bundle
-from sextant.mesh.xds import Discovery
-from sextant.testing.mesh import LocalMesh
-from sextant.testing.ports import free_port
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.files.atomic import write_atomic
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.inject.bootstrap import TOKEN_DIRECTORY, TRUST_DIRECTORY, pod_bootstrap, trust_bundle
+from sextant._systems.mesh.xds import Discovery
+from sextant._tools.testkit.mesh import LocalMesh
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY, needs_envoy
 
 pytestmark = needs_envoy

@@ -5,10 +5,10 @@ import json
 import pytest
 import pytest_asyncio
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.ca.authority import Authority
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._systems.mesh.ca.authority import Authority
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-security")]

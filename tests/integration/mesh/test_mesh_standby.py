@@ -13,18 +13,18 @@ from http.client import HTTPSConnection
 import pytest
 import pytest_asyncio
 
-from sextant.client import resources as r
-from sextant.client.lookup import ensure, find
-from sextant.foundation.deferred import DeferredModule
-from sextant.foundation.errors import flatten
-from sextant.foundation.lifecycle import running
-from sextant.mesh.kubernetes.definitions import define
-from sextant.mesh.kubernetes.registration import _MUTATING
-from sextant.mesh.model.kinds import KINDS
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.standby import Standby, can_stand_by
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.deferred import DeferredModule
+from sextant._shared.foundation.errors import flatten
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.lookup import ensure, find
+from sextant._systems.mesh.kubernetes.definitions import define
+from sextant._systems.mesh.kubernetes.registration import _MUTATING
+from sextant._systems.mesh.model.kinds import KINDS
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.standby import Standby, can_stand_by
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 pytestmark = [pytest.mark.ci, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-standby")]
@@ -78,7 +78,7 @@ async def test_an_object_loads_it_also_after_a_restart_and_a_failure_ends_it(
     cluster, config, caplog, monkeypatch, kind
 ):
     client, namespace = cluster.client(), "default" if KINDS[kind].namespaced else ""
-    monkeypatch.setattr("sextant.mesh.server.standby.pilot", DeferredModule("uninstalled"))
+    monkeypatch.setattr("sextant._systems.mesh.server.standby.pilot", DeferredModule("uninstalled"))
     await define(client)
     await ensure(client, r.SERVICEACCOUNTS, {"metadata": {"name": "default", "namespace": "default"}})
     await ensure(client, KINDS[kind], {"metadata": {"name": "use", "namespace": namespace}, "spec": USES[kind]})
@@ -105,5 +105,6 @@ async def test_the_leader_reconciles_once_a_namespace_opts_in(cluster, config):
 async def test_only_a_local_cluster_stands_by_and_it_loads_no_model(config):
     assert can_stand_by(config)
     assert not can_stand_by(MeshConfig())
-    code = "import sys, sextant.mesh.factory; assert 'sextant.mesh.model.push_context' not in sys.modules"
+    code = "import sys, sextant._systems.mesh.factory;"
+    code += "assert 'sextant._systems.mesh.model.push_context' not in sys.modules"
     await asyncio.to_thread(subprocess.run, [sys.executable, "-c", code], check=True)

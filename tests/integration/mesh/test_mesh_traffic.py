@@ -7,10 +7,10 @@ from collections import Counter
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh import Patch
-from sextant.testing.mesh import LocalMesh, MeshError
-from sextant.wire.http.messages import Response
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.mesh.model.patches import Patch
+from sextant._tools.testkit.mesh import LocalMesh, MeshError
 from tests.support.meshes import needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-traffic")]

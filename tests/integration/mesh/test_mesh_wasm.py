@@ -11,29 +11,29 @@ import random
 import pytest
 import pytest_asyncio
 
-from sextant.addons.imagepolicy.definition import POLICIES, manifests
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost, running
-from sextant.images.artifacts import push_artifact
-from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError
-from sextant.images.local import load_image
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.signing.attach import sign
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.config import Config
-from sextant.mesh.model.wasm_modules import WASM_MODULE, Module, module_of, module_request
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.sources._module_cache import ModuleCache
-from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.sources.wasm import FETCH_SECONDS, MAX_MODULE_BYTES, WasmFetcher, unpack
-from sextant.mesh.validation.analyzers import analyze
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import EXTENSION
-from sextant.testing.mesh import MeshError
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.addons.imagepolicy.definition import POLICIES, manifests
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost, running
+from sextant._shared.images.artifacts import push_artifact
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import ImageError
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.signing.attach import sign
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.config import Config
+from sextant._systems.mesh.model.wasm_modules import WASM_MODULE, Module, module_of, module_request
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.sources.files import apply, configs_of
+from sextant._systems.mesh.sources.module_cache import ModuleCache
+from sextant._systems.mesh.sources.wasm import FETCH_SECONDS, MAX_MODULE_BYTES, WasmFetcher, unpack
+from sextant._systems.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import EXTENSION
+from sextant._tools.testkit.mesh import MeshError
 from tests.support.apiservers import bare_cluster, eventually
 from tests.support.egress import allow
 from tests.support.injected_mesh import InjectedMesh
@@ -246,7 +246,7 @@ async def test_an_invalid_plugin_is_refused_and_fails_closed_and_a_failed_fetch_
 
 
 async def test_the_modules_of_a_namespace_are_limited_together(site, monkeypatch):
-    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_NAMESPACE_BYTES", 2 * len(STAMP) + 4)
+    monkeypatch.setattr("sextant._systems.mesh.sources.wasm.MAX_NAMESPACE_BYTES", 2 * len(STAMP) + 4)
     world = world_of(*(obj("WasmPlugin", f"url: '{site[0]}/stamp'", name) for name in ("a", "b", "c", "other/d")))
     async with StandaloneHost("mesh") as host:
         WasmFetcher(world, lambda _: None, host).review()
@@ -255,8 +255,8 @@ async def test_the_modules_of_a_namespace_are_limited_together(site, monkeypatch
 
 
 async def test_fetches_take_turns_and_a_queue_holds_no_proxy_beyond_the_time_limit(monkeypatch):
-    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_FETCHES", 3)
-    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_NAMESPACE_FETCHES", 2)
+    monkeypatch.setattr("sextant._systems.mesh.sources.wasm.MAX_FETCHES", 3)
+    monkeypatch.setattr("sextant._systems.mesh.sources.wasm.MAX_NAMESPACE_FETCHES", 2)
     asked, released, clock = [], asyncio.Event(), VirtualClock()
 
     async def serve(request):

@@ -10,13 +10,13 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.xds import Discovery, Refusal, planning
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.mesh.xds import Discovery, Refusal, planning
+from sextant._tools.testkit.ports import free_port
 from tests.support.meshes import ENVOY, needs_envoy
 from tests.support.waits import becomes
 

@@ -5,12 +5,12 @@ import json
 import pytest
 from cryptography import x509
 
-from sextant.mesh.ca.identity import Identity
-from sextant.mesh.generate.envoy import extension, http_options, static_cluster
-from sextant.mesh.xds import Discovery
-from sextant.mesh.xds.resources import CLUSTER, LISTENER
-from sextant.testing.mesh import LocalMesh
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.mesh.ca.identity import Identity
+from sextant._systems.mesh.generate.envoy import extension, http_options, static_cluster
+from sextant._systems.mesh.xds import Discovery
+from sextant._systems.mesh.xds.resources import CLUSTER, LISTENER
+from sextant._tools.testkit.mesh import LocalMesh
 from tests.support.meshes import needs_envoy, obj
 from tests.support.waits import becomes
 
@@ -61,8 +61,8 @@ class PollingMesh(LocalMesh):
 
 @pytest.mark.ci
 async def test_sidecars_that_poll_get_certificates_and_follow_changes(monkeypatch):
-    monkeypatch.setattr("sextant.testing.mesh.bootstrap", polling_bootstrap)
-    monkeypatch.setattr("sextant.mesh.xds._rest._REFRESH_DELAY", "0.5s")
+    monkeypatch.setattr("sextant._tools.testkit.mesh.bootstrap", polling_bootstrap)
+    monkeypatch.setattr("sextant._systems.mesh.xds.rest._REFRESH_DELAY", "0.5s")
 
     async def workload():
         return (await mesh.get("http://web/")).workload

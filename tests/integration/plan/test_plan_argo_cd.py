@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.plan._gitops.argo.specs import FINALIZER
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.gitops.argo.specs import FINALIZER
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
 from tests.support.argo_cd import URL, annotated, application, application_set
 from tests.support.gitops_plans import deployed, plan_of, writes
 from tests.support.gitops_sources import chart_files, commit, config_map, git, write_tree

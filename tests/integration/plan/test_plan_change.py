@@ -7,23 +7,23 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.client import resources as r
-from sextant.foundation import yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.plan.changes import programs
-from sextant.plan.changes.helm import Release
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.nodes import Drain, LoseZone
-from sextant.plan.changes.programs import run
-from sextant.plan.formats import as_text
-from sextant.plan.model import PlanError
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.rehearsal import rehearsal
-from sextant.plan.source import read_only, read_snapshot
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client import resources as r
+from sextant._tools.plan.changes import programs
+from sextant._tools.plan.changes.helm import Release
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.nodes import Drain, LoseZone
+from sextant._tools.plan.changes.programs import run
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support import plans
 from tests.support.peers import needs_peer
 

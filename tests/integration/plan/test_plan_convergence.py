@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.plan._gitops.argo.specs import FINALIZER
-from sextant.plan._verdict import failures, identify, judged
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.formats import as_text
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.gitops.argo.specs import FINALIZER
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.verdict import failures, identify, judged
 from tests.support.argo_cd import URL, application
 from tests.support.gitops_plans import CHART, deployed, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import commit, config_map, git, write_tree

@@ -4,16 +4,21 @@ import asyncio
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources
-from sextant.client.resources import DEPLOYMENTS, NODES, PODS, ResourceType
-from sextant.client.rest import DeleteOptions
-from sextant.controllers.pods import is_ready
-from sextant.plan.model import PlanError
-from sextant.plan.rehearsal import rehearsal
-from sextant.scheduler.config.file import KubeSchedulerConfiguration, NamedPlugin, PluginSet, ProfileConfig
-from sextant.scheduler.config.settings import SchedulerConfig
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NODES, PODS, ResourceType
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._systems.kubernetes.controllers.pods import is_ready
+from sextant._systems.kubernetes.scheduler.config.file import (
+    KubeSchedulerConfiguration,
+    NamedPlugin,
+    PluginSet,
+    ProfileConfig,
+)
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.rehearsal import rehearsal
 from tests.support.plans import (
     apply,
     database,

@@ -5,21 +5,21 @@ from contextlib import ExitStack
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver._dialer import Dialer
-from sextant.client import resources
-from sextant.client.endpoint import RemoteEndpoint
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import PODS
-from sextant.controllers.pods import is_ready
-from sextant.foundation.lifecycle import running
-from sextant.plan.redaction import Redactor
-from sextant.plan.rehearsal import rehearsal
-from sextant.plan.source import read_only, read_snapshot
-from sextant.simulation.node_pool import NodePool
-from sextant.simulation.nodes import default_nodes
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import RemoteEndpoint
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import PODS
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.kubernetes.apiserver.dialer import Dialer
+from sextant._systems.kubernetes.controllers.pods import is_ready
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.node_pool import NodePool
+from sextant._tools.simulation.nodes import default_nodes
 from tests.support.apiservers import eventually
 from tests.support.etcd_servers import Server, etcd_server
 from tests.support.kube_servers import api_server, kubeconfig

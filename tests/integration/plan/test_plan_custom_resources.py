@@ -3,10 +3,10 @@
 import orjson
 import pytest
 
-from sextant.plan._custom.edits import is_ordinary
-from sextant.plan._schema_locations import SchemaLocations
-from sextant.plan.formats import as_text
-from sextant.plan.model import PlanError
+from sextant._tools.plan.custom.edits import is_ordinary
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.schema_locations import SchemaLocations
 from tests.support.gitops_plans import deployed, kustomization, plan_of
 from tests.support.gitops_sources import commit, config_map, web_server, write_tree
 from tests.support.peers import needs_peer

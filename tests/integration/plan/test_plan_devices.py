@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.client.resources import PODS, RESOURCESLICES
-from sextant.controllers.pods import is_ready
-from sextant.plan.copy._nodes.karpenter import NODEPOOLS
+from sextant._shared.kube.client.resources import PODS, RESOURCESLICES
+from sextant._systems.kubernetes.controllers.pods import is_ready
+from sextant._tools.plan.copy.nodes.karpenter import NODEPOOLS
 from tests.support.plan_clouds import NEW, add, node, plan, said, unchecked
 from tests.support.plans import deployment, manifest, snapshot_of, without
 from tests.unit.scheduler.devices import DRIVER, claim, device_class, request, resource_slice

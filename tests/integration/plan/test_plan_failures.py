@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.client.controller.runner import TerminalError
-from sextant.controllers.replicaset import ReplicaSetController
-from sextant.plan.model import PlanError
-from sextant.plan.rehearsal import rehearsal
+from sextant._shared.kube.client.controller.runner import TerminalError
+from sextant._systems.kubernetes.controllers.replicaset import ReplicaSetController
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.rehearsal import rehearsal
 from tests.support.plans import apply, deployment, snapshot_of
 
 

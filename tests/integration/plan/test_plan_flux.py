@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from sextant.plan.formats import FORMATS
-from sextant.plan.model import PlanError
+from sextant._tools.plan.formats import FORMATS
+from sextant._tools.plan.model import PlanError
 from tests.support.gitops_plans import CHART, OWN_SOURCE, deployed, flux_object, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import archive, chart_files, commit, config_map, write_tree
 from tests.support.peers import needs_peer

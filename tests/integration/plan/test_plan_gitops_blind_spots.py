@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.client.resources import CONFIGMAPS
-from sextant.plan._gitops.argo.specs import FINALIZER
-from sextant.plan.formats import as_json
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._tools.plan.formats import as_json
+from sextant._tools.plan.gitops.argo.specs import FINALIZER
 from tests.support.argo_cd import URL, annotated, application
 from tests.support.gitops_plans import CHART, deployed, flux_object, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import commit, config_map, git, write_tree

@@ -5,9 +5,9 @@ import random
 import msgspec
 import pytest
 
-from sextant.plan._gitops import base_cluster
-from sextant.plan._tools import Tools
-from sextant.plan._verdict import identify
+from sextant._tools.plan.gitops import base_cluster
+from sextant._tools.plan.tools import Tools
+from sextant._tools.plan.verdict import identify
 from tests.support.gitops_plans import CHART, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import commit, config_map, write_tree
 from tests.support.peers import needs_peer

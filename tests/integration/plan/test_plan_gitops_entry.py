@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.cli.commands.plan import plan
-from sextant.plan._custom.schemas import PRESERVES
-from sextant.plan._gitops.base_cluster import empty_cluster
-from sextant.plan._gitops.change import GitOpsOptions, gitops
-from sextant.plan.model import PlanError
-from sextant.plan.redaction import Redactor
+from sextant._tools.cli.commands.plan import plan
+from sextant._tools.plan.custom.schemas import PRESERVES
+from sextant._tools.plan.gitops.base_cluster import empty_cluster
+from sextant._tools.plan.gitops.change import GitOpsOptions, gitops
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.redaction import Redactor
 from tests.support.argo_cd import URL, application
 from tests.support.gitops_plans import CHART, kustomization, plan_of, writes
 from tests.support.gitops_sources import commit, config_map, git, write_tree

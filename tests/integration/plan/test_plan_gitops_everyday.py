@@ -3,8 +3,8 @@
 import orjson
 import pytest
 
-from sextant.plan.formats import as_json, as_text
-from sextant.plan.model import PlanError
+from sextant._tools.plan.formats import as_json, as_text
+from sextant._tools.plan.model import PlanError
 from tests.integration.plan.test_plan_gitops_fidelity import checkout, deployment, pod, subjects
 from tests.support.argo_cd import annotated, application
 from tests.support.gitops_plans import CHART, flux_object, kustomization, plan_of, release, writes

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.plan._verdict import identify
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.plan.verdict import identify
 from tests.support.argo_cd import URL, application, application_set
 from tests.support.gitops_plans import CHART, deployed, flux_object, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import commit, config_map, git, write_tree

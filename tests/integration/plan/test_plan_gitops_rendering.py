@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.plan._gitops.model import RenderError
-from sextant.plan._gitops.rendering import HelmInput, Renderer
-from sextant.plan._gitops.staging import remote_base
-from sextant.plan._tools import UnavailableError
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.plan.gitops.model import RenderError
+from sextant._tools.plan.gitops.rendering import HelmInput, Renderer
+from sextant._tools.plan.gitops.staging import remote_base
+from sextant._tools.plan.tools import UnavailableError
 from tests.support.gitops_sources import archive, chart_files, config_map, offline_sources, write_tree
 from tests.support.peers import needs_peer
 

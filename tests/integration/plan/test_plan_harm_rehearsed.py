@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.plan.formats import as_json, as_text
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.source import read_only, read_snapshot
-from sextant.wire.selfsigned import self_signed
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.wire.selfsigned import self_signed
+from sextant._tools.plan.formats import as_json, as_text
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.source import read_only, read_snapshot
 from tests.integration.plan.test_plan_change import source  # noqa: F401 - a fixture
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, deployment, manifest, service

@@ -7,12 +7,12 @@ from contextlib import aclosing
 import orjson
 import pytest
 
-from sextant.cli.main import main
-from sextant.plan._gitops.downloads import Downloads
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.snapshot_file import save
+from sextant._tools.cli.main import main
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.gitops.downloads import Downloads
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.snapshot_file import save
 from tests.support.gitops_sources import web_server, write_tree
 from tests.support.peers import needs_peer
 from tests.support.plans import deployment, snapshot_of

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.client.resources import NODES, SERVICECIDRS, SERVICES
-from sextant.plan.copy._ranges import service_ranges
-from sextant.plan.model import Snapshot
+from sextant._shared.kube.client.resources import NODES, SERVICECIDRS, SERVICES
+from sextant._tools.plan.copy.ranges import service_ranges
+from sextant._tools.plan.model import Snapshot
 
 
 def named(name, **spec):

@@ -2,23 +2,23 @@
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import internal
-from sextant.client import resources
-from sextant.client.resources import NODES, PODS
-from sextant.foundation import yamlio
-from sextant.plan.changes.front import Front
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.nodes import Drain, LoseZone
-from sextant.plan.consequences import uncopied
-from sextant.plan.formats import as_text
-from sextant.plan.model import Applied, PlanError
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.rehearsal import rehearsal
-from sextant.simulation.nodes import NodeSpec
-from sextant.testing.cluster import Cluster
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import internal
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.resources import NODES, PODS
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.front import Front
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.nodes import Drain, LoseZone
+from sextant._tools.plan.consequences import uncopied
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.model import Applied, PlanError
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.simulation.cluster import Cluster
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support.peers import needs_peer
 from tests.support.plans import (
     apply,

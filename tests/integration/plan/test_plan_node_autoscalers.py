@@ -5,13 +5,13 @@ import random
 import pytest
 import yaml
 
-from sextant.client.resources import CONFIGMAPS, NODES, PODS
-from sextant.plan.changes.nodes import Drain, LoseZone
-from sextant.plan.copy._nodes.cluster_autoscaler import group_sizes, node_groups
-from sextant.plan.copy._nodes.karpenter import NODEPOOLS, POOL_LABEL, NodePool
-from sextant.plan.copy._nodes.templates import NodeTemplate
-from sextant.plan.model import Snapshot
-from sextant.scheduler.podinfo import PodInfo
+from sextant._shared.kube.client.resources import CONFIGMAPS, NODES, PODS
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._tools.plan.changes.nodes import Drain, LoseZone
+from sextant._tools.plan.copy.nodes.cluster_autoscaler import group_sizes, node_groups
+from sextant._tools.plan.copy.nodes.karpenter import NODEPOOLS, POOL_LABEL, NodePool
+from sextant._tools.plan.copy.nodes.templates import NodeTemplate
+from sextant._tools.plan.model import Snapshot
 from tests.support.plan_clouds import (
     NEW,
     ZONE,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, deployment, manifest, service, snapshot_of
 

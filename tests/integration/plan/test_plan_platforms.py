@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources
-from sextant.client.resources import PODS
-from sextant.plan.copy._openshift import CONSTRAINTS
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.resources import PODS
+from sextant._tools.plan.copy.openshift import CONSTRAINTS
 from tests.support.plan_clouds import (
     NEW,
     add,

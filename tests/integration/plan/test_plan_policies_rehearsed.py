@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.source import read_only, read_snapshot
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.source import read_only, read_snapshot
 from tests.integration.plan.test_plan_change import source  # noqa: F401 - a fixture
 from tests.support.gitops_plans import CHART, kustomization, plan_of, release
 from tests.support.gitops_sources import commit, config_map, write_tree

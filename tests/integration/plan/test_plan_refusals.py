@@ -7,20 +7,20 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.apimachinery.status import bad_request
-from sextant.client import kubeconfig
-from sextant.foundation import yamlio
-from sextant.plan.changes.front import Front
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.programs import Exit, run
-from sextant.plan.changes.refusals import refusal_of, refusals_in, without_documents
-from sextant.plan.formats import as_json, as_text
-from sextant.plan.model import PlanError
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.rehearsal import rehearsal
-from sextant.simulation.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery.status import bad_request
+from sextant._shared.kube.client import kubeconfig
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.front import Front
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.programs import Exit, run
+from sextant._tools.plan.changes.refusals import refusal_of, refusals_in, without_documents
+from sextant._tools.plan.formats import as_json, as_text
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.rehearsal import rehearsal
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, deployment, manifest, service, snapshot_of
 

@@ -9,20 +9,20 @@ import orjson
 import pytest
 import yaml
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.cli.main import main
-from sextant.client.discovery import Discovery
-from sextant.client.resources import SECRETS, SERVICES
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.nodes import Drain, LoseZone
-from sextant.plan.formats import as_text
-from sextant.plan.model import Gap
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.snapshot_file import load, save
-from sextant.plan.source import read_only, read_snapshot
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import SECRETS, SERVICES
+from sextant._tools.cli.main import main
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.nodes import Drain, LoseZone
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.model import Gap
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.snapshot_file import load, save
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support.peers import needs_peer
 
 pytestmark = [needs_peer("kubectl"), pytest.mark.xdist_group("plan-report")]

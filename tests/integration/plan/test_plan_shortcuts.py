@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from sextant import _diagnosis
-from sextant.client.resources import CORE_EVENTS, DEPLOYMENTS, NODES, PODS
-from sextant.plan import consequences
-from sextant.plan.copy import kubelets, shortcuts
-from sextant.plan.copy.mirror import SHARED_RESOURCES
-from sextant.plan.rehearsal import rehearsal
+from sextant._shared.kube.client.resources import CORE_EVENTS, DEPLOYMENTS, NODES, PODS
+from sextant._tools import diagnosis
+from sextant._tools.plan import consequences
+from sextant._tools.plan.copy import kubelets, shortcuts
+from sextant._tools.plan.copy.mirror import SHARED_RESOURCES
+from sextant._tools.plan.rehearsal import rehearsal
 from tests.support.plan_clouds import NEW, plan, said
 from tests.support.plans import apply, deployment, manifest, snapshot_of, without
 
@@ -117,7 +117,7 @@ async def test_a_policy_still_judges_a_status(is_copied):
 
 
 def test_no_rule_names_a_routine_event():
-    files = [file for package in (_diagnosis, consequences) for file in Path(package.__path__[0]).rglob("*.py")]
+    files = [file for package in (diagnosis, consequences) for file in Path(package.__path__[0]).rglob("*.py")]
     text = "".join(file.read_text() for file in files)
     assert not [reason for reason in shortcuts._ROUTINE_REASONS if f'"{reason}"' in text]
 

@@ -2,18 +2,18 @@
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import CONFIGMAPS, ResourceType
-from sextant.client.rest import RestClient
-from sextant.plan._skipped import copyable
-from sextant.plan.consequences.uncopied import deleted_contents
-from sextant.plan.formats import as_text
-from sextant.plan.model import Applied, Snapshot
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.snapshot_file import load, save
-from sextant.plan.source import read_snapshot
-from sextant.testing.cluster import Cluster
+from sextant._shared.kube.client.resources import CONFIGMAPS, ResourceType
+from sextant._shared.kube.client.rest import RestClient
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.consequences.uncopied import deleted_contents
+from sextant._tools.plan.formats import as_text
+from sextant._tools.plan.model import Applied, Snapshot
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.skipped import copyable
+from sextant._tools.plan.snapshot_file import load, save
+from sextant._tools.plan.source import read_snapshot
+from sextant._tools.simulation.cluster import Cluster
 from tests.support.plans import apply, manifest
 
 PACKAGES = ResourceType("packages.operators.coreos.com", "v1", "packagemanifests", "PackageManifest")

@@ -8,9 +8,9 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig, load_file
-from sextant.client.resources import (
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig, load_file
+from sextant._shared.kube.client.resources import (
     CONFIGMAPS,
     CORE_EVENTS,
     LEASES,
@@ -22,13 +22,13 @@ from sextant.client.resources import (
     SERVICEACCOUNTS,
     ResourceType,
 )
-from sextant.plan import source
-from sextant.plan.model import Gap, PlanError
-from sextant.plan.redaction import RELEASE_TYPE, Redactor
-from sextant.plan.snapshot_file import load, save
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import default_nodes
-from sextant.wire.http.messages import ClientResponse, Headers
+from sextant._shared.wire.http.messages import ClientResponse, Headers
+from sextant._tools.plan import source
+from sextant._tools.plan.model import Gap, PlanError
+from sextant._tools.plan.redaction import RELEASE_TYPE, Redactor
+from sextant._tools.plan.snapshot_file import load, save
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 
 pytestmark = pytest.mark.ci
 

@@ -2,14 +2,15 @@
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.plan.changes.helm import Release
-from sextant.plan.changes.kubectl import Manifests
-from sextant.plan.changes.programs import run
-from sextant.plan.planner import make_plan
-from sextant.plan.redaction import Redactor
-from sextant.plan.source import read_only, read_snapshot
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
+from sextant._shared.kube.client import kubeconfig
+from sextant._tools.plan.changes.helm import Release
+from sextant._tools.plan.changes.kubectl import Manifests
+from sextant._tools.plan.changes.programs import run
+from sextant._tools.plan.planner import make_plan
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.source import read_only, read_snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 from tests.support.gitops_sources import write_tree
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, deployment, manifest, service

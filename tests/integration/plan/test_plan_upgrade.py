@@ -7,14 +7,14 @@ import json
 import pytest
 import yaml
 
-from sextant.api._versions.release import NEWEST
-from sextant.client import resources
-from sextant.client.resources import NODES, SECRETS
-from sextant.plan.changes._upgrade.apis import RemovedApis
-from sextant.plan.changes._upgrade.change import Upgrade
-from sextant.plan.changes._upgrade.removals import KNOWN_UP_TO, removed_in
-from sextant.plan.model import Applied, PlanError, Snapshot
-from sextant.plan.redaction import Redactor
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.resources import NODES, SECRETS
+from sextant._shared.kube.kinds.versions.release import NEWEST
+from sextant._tools.plan.changes.upgrade.apis import RemovedApis
+from sextant._tools.plan.changes.upgrade.change import Upgrade
+from sextant._tools.plan.changes.upgrade.removals import KNOWN_UP_TO, removed_in
+from sextant._tools.plan.model import Applied, PlanError, Snapshot
+from sextant._tools.plan.redaction import Redactor
 from tests.support.plan_clouds import (
     ZONE,
     add,

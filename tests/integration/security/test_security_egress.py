@@ -9,16 +9,16 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.apiserver.egress import publish_local_registry
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.upgrade._lost_exemptions import lost_destinations
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS, TASKS
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.upgrade.lost_exemptions import lost_destinations
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.kubernetes.apiserver.egress import publish_local_registry
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.onnxmodels import put, times
 from tests.support.tenant_objects import ADDRESS_CASES, FILE_CASES, ISSUERS, MODELS, model, system_of

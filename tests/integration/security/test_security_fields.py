@@ -7,9 +7,9 @@ one fails this test until it has a row. The rows under ``EGRESS_POLICY`` name th
 import re
 from contextlib import AsyncExitStack
 
-from sextant.addons.imagepolicy.definition import manifests
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.imagepolicy.definition import manifests
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.tenant_objects import ADDRESS_CASES, FILE_CASES, ISSUERS, MODELS, POLICIES, TASKRUNS, system_of
 
 LOCATION = re.compile(

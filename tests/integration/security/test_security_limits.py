@@ -8,20 +8,20 @@ import threading
 
 import pytest
 
-from sextant.addons.admissionpolicy.webhook import MAX_REVIEW_BYTES, Webhook
-from sextant.foundation.lifecycle import running
-from sextant.mesh.kubernetes import webhooks
-from sextant.mesh.server import load_reports, monitoring
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
-from sextant.mesh.xds import discovery_server
-from sextant.mesh.xds.documents import message
-from sextant.mesh.xds.resources import CLUSTER, LISTENER
-from sextant.testing.ports import free_port
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError, Status
-from sextant.wire.http.client import HttpClient
-from sextant.wire.tls import ClientTLS
+from sextant._cluster.addons.admissionpolicy.webhook import MAX_REVIEW_BYTES, Webhook
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError, Status
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.tls import ClientTLS
+from sextant._systems.mesh.kubernetes import webhooks
+from sextant._systems.mesh.server import load_reports, monitoring
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
+from sextant._systems.mesh.xds import discovery_server
+from sextant._systems.mesh.xds.documents import message
+from sextant._systems.mesh.xds.resources import CLUSTER, LISTENER
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 INSECURE = ClientTLS(insecure=True)
@@ -219,7 +219,7 @@ async def test_a_large_load_report_is_counted(tmp_path):
 def test_threads_that_load_envoys_types_at_once_get_the_same_classes():
     program = """
 from concurrent.futures import ThreadPoolExecutor
-from sextant.mesh.xds.types import message_class
+from sextant._systems.mesh.xds.types import message_class
 print(len(set(ThreadPoolExecutor(4).map(message_class, ["Cluster"] * 4))))
 """
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout == "1\n"

@@ -6,46 +6,46 @@ from pathlib import Path
 import pytest
 
 import sextant
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.local import local_engine
-from sextant.store.server import StoreServer
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.etcd.server import StoreServer
 
 SOURCE = Path(sextant.__file__).parent
 SERVERS = {"HttpServer", "GrpcServer"}
 OTHER_SERVERS = {"start_server", "create_server", "ThreadingHTTPServer", "HTTPServer", "TCPServer"}
 NOT_GUARDED = {
-    "_docker/buildkit/policy.py": "a Unix socket, which no web page can reach",
-    "_docker/buildkit/relay.py": "a Unix socket, which no web page can reach",
-    "_docker/projects/sockets.py": "Unix sockets, which no web page can reach",
-    "_docker/server.py": "a Unix socket, which no web page can reach",
-    "apiserver/server.py": "authorizes every request",
-    "extension/secure.py": "authorizes every request",
-    "node/kubeletapi/server.py": "authenticates every request",
-    "runtime/streaming/server.py": "each URL is a one-time secret",
-    "testing/control.py": "requires a bearer token",
-    "plan/changes/front.py": "TLS on loopback; every request needs a client certificate of the copy",
-    "explore/run.py": "requires a client certificate, or passes the request to the API server",
-    "explore/_connection.py": "admits one worker, by its secret",
-    "simulation/_local/access.py": "passes each request to the API server",
-    "simulation/_local/launch.py": "only tries whether a port is free",
-    "mesh/xds/discovery_server.py": "takes only POSTs without an Origin, which no page can send",
-    "mesh/server/pilot.py": "the same, on its xDS ports",
-    "testing/http_stub.py": "stands in for any server in a test",
-    "testing/mesh.py": "stands in for a pod in a test",
-    "cli/kubectl/port_forward.py": "carries TCP",
-    "dev/debugging/session.py": "carries TCP",
-    "node/net/forwarder.py": "carries TCP",
-    "cluster/balancer/component.py": "carries TCP",
-    "cli/commands/console.py": "only binds the socket that the guarded console inherits",
-    "cluster/_allowed_users.py": "only connects to itself",
-    "cluster/_etcd_metrics_port.py": "only tries whether a port is free",
-    "images/building/_slirp_hook.py": "carries TCP, in a build step's network",
-    "node/dns/server.py": "speaks DNS",
-    "node/services/healthcheck.py": "tells only the number of local endpoints, as kube-proxy does",
-    "telemetry/receivers/sockets/streams.py": "takes lines over TCP",
+    "_systems/containers/docker/buildkit/policy.py": "a Unix socket, which no web page can reach",
+    "_systems/containers/docker/buildkit/relay.py": "a Unix socket, which no web page can reach",
+    "_systems/containers/docker/projects/sockets.py": "Unix sockets, which no web page can reach",
+    "_systems/containers/docker/server.py": "a Unix socket, which no web page can reach",
+    "_systems/kubernetes/apiserver/server.py": "authorizes every request",
+    "_systems/kubernetes/extension/secure.py": "authorizes every request",
+    "_systems/kubernetes/node/kubeletapi/server.py": "authenticates every request",
+    "_systems/containers/runtime/streaming/server.py": "each URL is a one-time secret",
+    "_tools/testkit/control.py": "requires a bearer token",
+    "_tools/plan/changes/front.py": "TLS on loopback; every request needs a client certificate of the copy",
+    "_tools/explore/run.py": "requires a client certificate, or passes the request to the API server",
+    "_tools/explore/connection.py": "admits one worker, by its secret",
+    "_tools/simulation/local/access.py": "passes each request to the API server",
+    "_tools/simulation/local/launch.py": "only tries whether a port is free",
+    "_systems/mesh/xds/discovery_server.py": "takes only POSTs without an Origin, which no page can send",
+    "_systems/mesh/server/pilot.py": "the same, on its xDS ports",
+    "_tools/testkit/http_stub.py": "stands in for any server in a test",
+    "_tools/testkit/mesh.py": "stands in for a pod in a test",
+    "_tools/cli/kubectl/port_forward.py": "carries TCP",
+    "_tools/dev/debugging/session.py": "carries TCP",
+    "_systems/kubernetes/node/net/forwarder.py": "carries TCP",
+    "_cluster/balancer/component.py": "carries TCP",
+    "_tools/cli/commands/console.py": "only binds the socket that the guarded console inherits",
+    "_cluster/allowed_users.py": "only connects to itself",
+    "_cluster/etcd_metrics_port.py": "only tries whether a port is free",
+    "_shared/images/building/slirp_hook.py": "carries TCP, in a build step's network",
+    "_systems/kubernetes/node/dns/server.py": "speaks DNS",
+    "_systems/kubernetes/node/services/healthcheck.py": "tells only the number of local endpoints, as kube-proxy does",
+    "_systems/collector/receivers/sockets/streams.py": "takes lines over TCP",
 }
 
 

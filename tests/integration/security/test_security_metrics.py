@@ -7,18 +7,18 @@ from urllib.parse import urlencode
 
 import pytest
 
-from sextant.client.resources import PODS, SERVICEACCOUNTS
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.lifecycle import running
-from sextant.foundation.registry import Registry
-from sextant.metrics.flags import parse
-from sextant.metrics.promql import ParseError
-from sextant.metrics.promql.syntax import lexer, parser
-from sextant.metrics.server import MetricsServer
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.kube.client.resources import PODS, SERVICEACCOUNTS
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.prometheus.flags import parse
+from sextant._systems.prometheus.promql import ParseError
+from sextant._systems.prometheus.promql.syntax import lexer, parser
+from sextant._systems.prometheus.server import MetricsServer
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.waits import becomes, until
 

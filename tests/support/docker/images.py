@@ -23,7 +23,7 @@ GROUPS = b"root:x:0:\nwheel:x:10:root\npostgres:x:70:\nusers:x:100:postgres\nnob
 
 
 def layer_of(name: str) -> bytes:
-    from sextant.images.oci.layout import FileEntry, write_layer
+    from sextant._shared.images.oci.layout import FileEntry, write_layer
 
     applets = subprocess.check_output(["/bin/busybox", "--list"], text=True).split()
     folders = ("bin", "dev", "etc", "home", "mnt", "opt", "root", "run", "usr", "var", "var/opt")
@@ -50,7 +50,7 @@ def write(file: Path, content: bytes) -> None:
 
 
 def store_image(storage: Path, name: str) -> None:
-    from sextant.images.oci.platform import host_platform
+    from sextant._shared.images.oci.platform import host_platform
 
     repository, tag = name.split(":")
     links = storage / "repositories/library" / repository

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
-from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError
-from sextant.telemetry.processors.buckets import Buckets
+from sextant._systems.collector.exporters.prometheus.naming import DuplicateLabelError
+from sextant._systems.collector.processors.buckets import Buckets
 from tests.support.oracles.page_spans import LEAST_SCALE, MAX_SCALE, spans
 
 COUNTER, GAUGE, SUMMARY, UNTYPED, HISTOGRAM = range(5)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Final
 
-from sextant.telemetry.processors.buckets import Buckets
+from sextant._systems.collector.processors.buckets import Buckets
 
 LEAST_SCALE: Final = -4
 MAX_SCALE: Final = 8

@@ -5,8 +5,8 @@ from typing import Any, Final, NamedTuple
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
-from sextant.prometheus.prompb import V1
-from sextant.telemetry.processors.buckets import Buckets
+from sextant._shared.promlib.prompb import V1
+from sextant._systems.collector.processors.buckets import Buckets
 from tests.support.oracles.page_spans import MAX_SCALE, spans
 
 ZERO_THRESHOLD: Final = 1e-128

@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 
-from sextant.foundation._timeslices import with_checkpoints
-from sextant.prometheus.model.batch import Metadata
-from sextant.prometheus.model.labels import Labels
-from sextant.telemetry.receivers.prometheus.names import family_of
+from sextant._shared.foundation.concurrency.timeslices import with_checkpoints
+from sextant._shared.promlib.model.batch import Metadata
+from sextant._shared.promlib.model.labels import Labels
+from sextant._systems.collector.receivers.prometheus.names import family_of
 
 SCOPE: Final = "otel_scope_"
 _IDENTIFYING: Final = frozenset(("__name__", "job", "instance"))

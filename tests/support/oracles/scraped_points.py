@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import DataPointFlags
 
-from sextant.prometheus.model.batch import Batch, Exemplar
-from sextant.prometheus.model.histogram import Histogram
+from sextant._shared.promlib.model.batch import Batch, Exemplar
+from sextant._shared.promlib.model.histogram import Histogram
 from tests.support.oracles.scraped_layout import Group
 
 _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.ownership.machine import COMMITS, CURRENT, LAST, Releases, open_folder
 from tests.support.ownership.sequence import Sequence, Setup, new_sequence
 from tests.support.ownership.steps import WEIGHTS

@@ -17,8 +17,8 @@ import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.processes import descendants
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.linux.processes import descendants
 from tests.support.clusters import CHECKOUT, Cluster, Result, until
 from tests.support.docker.client import Client
 from tests.support.docker.engines import ISOLATION, ROOTS_PREPARATION, serving

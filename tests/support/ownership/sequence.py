@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.clusters import Result, until
 from tests.support.ownership import steps, writers
 from tests.support.ownership.ledger import Ledger, Volume

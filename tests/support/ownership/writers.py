@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.docker.images import PATH, layer_of
 from tests.support.ownership.machine import Machine
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import uvloop
 
-from sextant.testing.kube_apiserver import SEXTANT
+from sextant._tools.testkit.kube_apiserver import SEXTANT
 from tests.support.sequences import recording, servers
 from tests.support.sequences.generator import round_of
 from tests.support.sequences.kinds import all_kinds

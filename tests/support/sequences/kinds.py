@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 from tests.support.validation_differential import valid_objects
 
 _DATA = yamlio.load(Path(__file__).with_name("kinds.yaml").read_bytes())

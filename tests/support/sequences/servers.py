@@ -10,21 +10,21 @@ from urllib.parse import urlencode
 
 import orjson
 
-from sextant.apiserver.factory import CompleteApiServer
-from sextant.apiserver.pki.cluster import ADMIN, ClusterPKI
-from sextant.cli.kubeapiserver.flags import Flags
-from sextant.cli.kubeapiserver.settings import systems
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.local import local_engine
-from sextant.testing.kube_apiserver import SEXTANT, Commands, flags_for, started
-from sextant.testing.ports import free_port
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Peer, Response, TLSIdentity, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import Limits
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Peer, Response, TLSIdentity, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import Limits
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.disk.wal import Durability, FileOptions
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer
+from sextant._systems.kubernetes.apiserver.pki.cluster import ADMIN, ClusterPKI
+from sextant._tools.cli.kubeapiserver.flags import Flags
+from sextant._tools.cli.kubeapiserver.settings import systems
+from sextant._tools.testkit.kube_apiserver import SEXTANT, Commands, flags_for, started
+from sextant._tools.testkit.ports import free_port
 from tests.support.peers import find_peer
 from tests.support.sequences.kinds import definitions
 

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import orjson
 
-from sextant.api import schemas
+from sextant._shared.kube.kinds import schemas
 from tests.support.sequences.kinds import all_kinds, definitions
 from tests.support.sequences.session import PATCH_TYPES
 from tests.support.sloppy import spellings

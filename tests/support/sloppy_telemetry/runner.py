@@ -11,11 +11,11 @@ from random import Random
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError
 
-from sextant.metrics.remote.compression import pack
-from sextant.prometheus.prompb import V1, V2
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.pdata.signal import Signal
-from sextant.testing.ports import free_port
+from sextant._shared.promlib.prompb import V1, V2
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._systems.collector.pdata.signal import Signal
+from sextant._systems.prometheus.remote.compression import pack
+from sextant._tools.testkit.ports import free_port
 from tests.support import collectors, metrics_servers
 from tests.support.clusters import until
 from tests.support.peers import peer

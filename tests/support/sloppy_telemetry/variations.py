@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from google.protobuf.descriptor import FieldDescriptor as Field
 
-from sextant.metrics.remote.compression import pack
+from sextant._systems.prometheus.remote.compression import pack
 from tests.support.otlp_fuzz import varint
 from tests.support.sloppy_telemetry.documents import RAW, delimited, encoded, encoded_field, is_id, places
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery.schema import compile_schema
-from sextant.apimachinery.typed import TypedError, field_set
+from sextant._shared.kube.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.typed import TypedError, field_set
 
 
 @pytest.mark.parametrize(

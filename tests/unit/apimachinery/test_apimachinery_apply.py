@@ -3,10 +3,10 @@
 import orjson
 import pytest
 
-from sextant.apimachinery import fieldset, managedfields
-from sextant.apimachinery.meta import clone
-from sextant.apimachinery.schema import compile_schema
-from sextant.apimachinery.status import StatusError
+from sextant._shared.kube.apimachinery import fieldset, managedfields
+from sextant._shared.kube.apimachinery.meta import clone
+from sextant._shared.kube.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.status import StatusError
 
 REF = "#/"
 DEFINITIONS = {

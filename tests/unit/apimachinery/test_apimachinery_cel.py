@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from sextant.apimachinery.cel import (
+from sextant._shared.kube.apimachinery.cel import (
     Budget,
     CompileError,
     CostLimitError,
@@ -13,8 +13,8 @@ from sextant.apimachinery.cel import (
     compile_expression,
     type_of_schema,
 )
-from sextant.apimachinery.cel.types import DYN
-from sextant.apimachinery.cel.values import UInt
+from sextant._shared.kube.apimachinery.cel.types import DYN
+from sextant._shared.kube.apimachinery.cel.values import UInt
 
 SCHEMA = {
     "type": "object",

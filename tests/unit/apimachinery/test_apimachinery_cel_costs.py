@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.cel import Budget, CostLimitError, compile_expression, type_of_schema
-from sextant.apiserver.crd import validation
-from sextant.apiserver.crd.rules import compile_rule
+from sextant._shared.kube.apimachinery.cel import Budget, CostLimitError, compile_expression, type_of_schema
+from sextant._systems.kubernetes.apiserver.crd import validation
+from sextant._systems.kubernetes.apiserver.crd.rules import compile_rule
 
 TEXT = {"type": "string", "maxLength": 63}
 INTEGER = {"type": "integer"}

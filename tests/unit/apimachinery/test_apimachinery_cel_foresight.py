@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
-from sextant.apimachinery.cel.evaluation import AFTER_SLICE, PER_CALL
-from sextant.apimachinery.cel.types import DYN
-from sextant.apimachinery.cel.values import Lazy
+from sextant._shared.kube.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
+from sextant._shared.kube.apimachinery.cel.evaluation import AFTER_SLICE, PER_CALL
+from sextant._shared.kube.apimachinery.cel.types import DYN
+from sextant._shared.kube.apimachinery.cel.values import Lazy
 
 MANY = list(range(1000))
 BOMB = "o.l.all(a, o.l.all(b, a + b >= 0))"
@@ -70,8 +70,8 @@ def condition(rng, depth):
 
 @pytest.mark.slow
 def test_a_budget_that_just_suffices_is_never_cut_short(monkeypatch):
-    monkeypatch.setattr("sextant.apimachinery.cel.SLICE", 0)
-    monkeypatch.setattr("sextant.apimachinery.cel.evaluation.SLICE", 0)
+    monkeypatch.setattr("sextant._shared.kube.apimachinery.cel.SLICE", 0)
+    monkeypatch.setattr("sextant._shared.kube.apimachinery.cel.evaluation.SLICE", 0)
     rng, variables, compared = random.Random(1), {"a": 2, "b": 0, "l": [0, 1, 2], "m": [3, 2, 1, 0]}, 0
     for _ in range(300):
         program, budget = compile_expression(condition(rng, 5), dict.fromkeys(variables, DYN)), Budget()

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery import field, status
-from sextant.apimachinery.field import Path
-from sextant.apimachinery.gvk import GroupKind, GroupResource
+from sextant._shared.kube.apimachinery import field, status
+from sextant._shared.kube.apimachinery.field import Path
+from sextant._shared.kube.apimachinery.gvk import GroupKind, GroupResource
 
 DEPLOYMENTS = GroupResource("apps", "deployments")
 PODS = GroupResource("", "pods")

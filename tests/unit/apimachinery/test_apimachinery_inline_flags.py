@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apimachinery.schema.formats import compile_pattern
+from sextant._shared.kube.apimachinery.schema.formats import compile_pattern
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apimachinery.jsonpath import JSONPathError, compile_template, find, relaxed
+from sextant._shared.kube.apimachinery.jsonpath import JSONPathError, compile_template, find, relaxed
 
 LIST = {
     "kind": "List",

@@ -4,9 +4,15 @@ import random
 
 import pytest
 
-from sextant.apimachinery import meta, names
-from sextant.apimachinery.gvk import GroupKind, GroupResource, GroupVersionKind, parse_api_version, version_priority_key
-from sextant.apimachinery.table import TableColumn, build_table, human_duration, table_row
+from sextant._shared.kube.apimachinery import meta, names
+from sextant._shared.kube.apimachinery.gvk import (
+    GroupKind,
+    GroupResource,
+    GroupVersionKind,
+    parse_api_version,
+    version_priority_key,
+)
+from sextant._shared.kube.apimachinery.table import TableColumn, build_table, human_duration, table_row
 
 POD = {
     "metadata": {

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.patch import PatchError, PatchKind, merge, strategic_merge
-from sextant.apimachinery.patch import json as jsonpatch
-from sextant.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.patch import PatchError, PatchKind, merge, strategic_merge
+from sextant._shared.kube.apimachinery.patch import json as jsonpatch
+from sextant._shared.kube.apimachinery.schema import compile_schema
 
 PORTS = {
     "type": "array",

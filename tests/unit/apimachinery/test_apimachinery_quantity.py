@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apimachinery.quantity import Quantity, QuantityError
+from sextant._shared.kube.apimachinery.quantity import Quantity, QuantityError
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.apimachinery.schema import compile_schema
-from sextant.apimachinery.schema.regex import PatternError, Regex, SearchLimitError
+from sextant._shared.kube.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.schema.regex import PatternError, Regex, SearchLimitError
 
 
 @pytest.mark.slow

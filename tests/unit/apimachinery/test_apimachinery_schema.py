@@ -3,8 +3,14 @@
 import orjson
 import pytest
 
-from sextant.apimachinery.field import Path
-from sextant.apimachinery.schema import NestingError, check_structural, compile_schema, has_cel, resource_schema
+from sextant._shared.kube.apimachinery.field import Path
+from sextant._shared.kube.apimachinery.schema import (
+    NestingError,
+    check_structural,
+    compile_schema,
+    has_cel,
+    resource_schema,
+)
 
 WIDGET = {
     "type": "object",

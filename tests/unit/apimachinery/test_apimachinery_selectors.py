@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery.fields import FieldSelectorError, parse_field_selector
-from sextant.apimachinery.labels import (
+from sextant._shared.kube.apimachinery.fields import FieldSelectorError, parse_field_selector
+from sextant._shared.kube.apimachinery.labels import (
     EVERYTHING,
     SelectorError,
     parse_selector,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery import validation
-from sextant.apimachinery.field import Path
+from sextant._shared.kube.apimachinery import validation
+from sextant._shared.kube.apimachinery.field import Path
 
 METADATA = Path("metadata")
 

@@ -8,12 +8,12 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.foundation.clock import Clock, SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.local import local_engine
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import ClientStream, Headers, Peer
+from sextant._shared.foundation.clock import Clock, SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import ClientStream, Headers, Peer
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.server import ApiServer, ApiServerConfig
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -6,25 +6,25 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
-from sextant.apiserver.authn.impersonation import Impersonation
-from sextant.apiserver.authn.serviceaccount import (
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.wire import jws
+from sextant._shared.wire.http.messages import Headers, Peer, Reply, Request, Response, TLSIdentity
+from sextant._systems.kubernetes.apiserver.authn.chain import RequestAuthenticator, TokenChain
+from sextant._systems.kubernetes.apiserver.authn.impersonation import Impersonation
+from sextant._systems.kubernetes.apiserver.authn.serviceaccount import (
     ISSUER,
     BoundObjectReference,
     ServiceAccountTokens,
     TokenIssuer,
     TokenSpec,
 )
-from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens
-from sextant.apiserver.request.authorization import Attributes, Decision
-from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.path import RequestInfo
-from sextant.apiserver.request.user import ANONYMOUS, UserInfo
-from sextant.foundation.clock import VirtualClock
-from sextant.wire import jws
-from sextant.wire.http.messages import Headers, Peer, Reply, Request, Response, TLSIdentity
+from sextant._systems.kubernetes.apiserver.authn.tokens import BootstrapTokens, StaticTokens
+from sextant._systems.kubernetes.apiserver.request.authorization import Attributes, Decision
+from sextant._systems.kubernetes.apiserver.request.context import RequestContext
+from sextant._systems.kubernetes.apiserver.request.path import RequestInfo
+from sextant._systems.kubernetes.apiserver.request.user import ANONYMOUS, UserInfo
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 ACCOUNT = {"metadata": {"name": "builder", "namespace": "ci", "uid": "sa-1"}}

@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.authz.index import RoleIndex
-from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex, node_name
-from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
-from sextant.apiserver.authz.rules import Rule, parse, uncovered, url_matches
-from sextant.apiserver.objects.contract import WatchEvent
-from sextant.apiserver.request.authorization import Attributes
-from sextant.apiserver.request.user import UserInfo
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._systems.kubernetes.apiserver.authz.index import RoleIndex
+from sextant._systems.kubernetes.apiserver.authz.node import NodeAuthorizer, NodeIndex, node_name
+from sextant._systems.kubernetes.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
+from sextant._systems.kubernetes.apiserver.authz.rules import Rule, parse, uncovered, url_matches
+from sextant._systems.kubernetes.apiserver.objects.contract import WatchEvent
+from sextant._systems.kubernetes.apiserver.request.authorization import Attributes
+from sextant._systems.kubernetes.apiserver.request.user import UserInfo
 
 ALICE = UserInfo("alice", groups=("dev", "system:authenticated"))
 READ_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "list"]}

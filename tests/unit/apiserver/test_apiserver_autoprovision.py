@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, NAMESPACES
-from sextant.client.rest import WriteOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, NAMESPACES
+from sextant._shared.kube.client.rest import WriteOptions
 from tests.support.apiservers import bare_cluster
 
 pytestmark = pytest.mark.slow

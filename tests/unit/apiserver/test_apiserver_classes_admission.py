@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from sextant.apiserver.admission.builtin import built_in_plugins
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.kubernetes.apiserver.admission.builtin import built_in_plugins
 from tests.support.stalls import ignoring_stalls
 
 PODS = "/api/v1/namespaces/default/pods"

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.client.resources import CONFIGMAPS
-from sextant.testing.cluster import Cluster
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._tools.simulation.cluster import Cluster
 
 pytestmark = pytest.mark.slow
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.apimachinery import status
-from sextant.apiserver.request.authorization import Decision
-from sextant.apiserver.request.path import resolve
-from sextant.apiserver.request.user import UserInfo
+from sextant._shared.kube.apimachinery import status
+from sextant._systems.kubernetes.apiserver.request.authorization import Decision
+from sextant._systems.kubernetes.apiserver.request.path import resolve
+from sextant._systems.kubernetes.apiserver.request.user import UserInfo
 
 from .conftest import running_api
 

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.api.kinds import catalog
-from sextant.apimachinery.gvk import parse_api_version
-from sextant.apimachinery.protobuf import MAGIC, ProtobufError, decode_envelope, decode_message
+from sextant._shared.kube.apimachinery.gvk import parse_api_version
+from sextant._shared.kube.apimachinery.protobuf import MAGIC, ProtobufError, decode_envelope, decode_message
+from sextant._shared.kube.kinds.kinds import catalog
 from tests.support.peers import shared_files
 
 

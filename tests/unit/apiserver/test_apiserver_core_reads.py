@@ -4,9 +4,9 @@ import gzip
 
 import pytest
 
-from sextant.apiserver.cache.listing import decode_continue, encode_continue
-from sextant.apiserver.request.negotiation import negotiate, parse_accept
-from sextant.store.engine import RangeRequest
+from sextant._systems.etcd.engine import RangeRequest
+from sextant._systems.kubernetes.apiserver.cache.listing import decode_continue, encode_continue
+from sextant._systems.kubernetes.apiserver.request.negotiation import negotiate, parse_accept
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.cache.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.store.engine import RangeRequest
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._systems.etcd.engine import RangeRequest
+from sextant._systems.kubernetes.apiserver.cache.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
 from tests.support.stalls import ignoring_stalls
 
 from .conftest import Events, running_api

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
+from sextant._shared.foundation.clock import VirtualClock
 from tests.support.validation_differential import credentials
 
 from .conftest import running_api
@@ -432,7 +432,7 @@ async def test_what_laxer_rules_let_in_can_be_changed_but_not_made_worse(api, mo
     stored["spec"]["template"]["spec"] |= {"hostUsers": False, "hostPID": True}
     assert (await api.post(DEPLOYMENTS, stored)).status == 422
     with monkeypatch.context() as earlier:
-        earlier.setattr("sextant.api.strategies.podspec._check_host_users", lambda *_: [])
+        earlier.setattr("sextant._shared.kube.kinds.strategies.podspec._check_host_users", lambda *_: [])
         assert (await api.post(DEPLOYMENTS, stored)).status == 201
     assert (await api.patch(f"{DEPLOYMENTS}/web", {"spec": {"replicas": 0}})).status == 200
     worse = await api.patch(f"{DEPLOYMENTS}/web", {"spec": {"template": {"spec": {"hostIPC": True}}}})

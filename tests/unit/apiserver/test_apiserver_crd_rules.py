@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from sextant.apimachinery.field import Path, required
-from sextant.apiserver.crd.rulechecks import check_definition
-from sextant.apiserver.crd.rules import check, compile_rules
+from sextant._shared.kube.apimachinery.field import Path, required
+from sextant._systems.kubernetes.apiserver.crd.rulechecks import check_definition
+from sextant._systems.kubernetes.apiserver.crd.rules import check, compile_rules
 
 Json = dict[str, Any]
 

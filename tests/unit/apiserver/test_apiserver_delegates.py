@@ -1,6 +1,6 @@
 """Groups that are served in the process give way to API services."""
 
-from sextant.apiserver.request.delegates import Delegate, Delegates
+from sextant._systems.kubernetes.apiserver.request.delegates import Delegate, Delegates
 
 
 def test_an_api_service_hides_every_mounted_version_of_its_group_from_discovery():

@@ -5,18 +5,18 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.api.kinds import Resource, Subresource, catalog
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.discovery import Discovery
-from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.path import resolve
-from sextant.apiserver.request.replies import accepted, choose
-from sextant.apiserver.request.routes import Routes
-from sextant.apiserver.request.served import ServedResources
-from sextant.apiserver.request.user import ANONYMOUS
-from sextant.foundation.clock import VirtualClock
-from sextant.wire.http.messages import Headers, Peer, Reply, Request, Response
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.kinds.kinds import Resource, Subresource, catalog
+from sextant._shared.wire.http.messages import Headers, Peer, Reply, Request, Response
+from sextant._systems.kubernetes.apiserver.discovery import Discovery
+from sextant._systems.kubernetes.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant._systems.kubernetes.apiserver.request.context import RequestContext
+from sextant._systems.kubernetes.apiserver.request.path import resolve
+from sextant._systems.kubernetes.apiserver.request.replies import accepted, choose
+from sextant._systems.kubernetes.apiserver.request.routes import Routes
+from sextant._systems.kubernetes.apiserver.request.served import ServedResources
+from sextant._systems.kubernetes.apiserver.request.user import ANONYMOUS
 
 V2 = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 

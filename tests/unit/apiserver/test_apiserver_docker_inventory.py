@@ -2,13 +2,14 @@
 
 import pytest
 
-from sextant.api._containers import ContainerState
-from sextant.api._docker_inventory import Container, Containers, DiskUsage, Image, User, Volume
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver._docker_inventory import DockerInventoryHandler
-from sextant.client._docker_inventory import control_container, read_containers, read_disk_usage
-from sextant.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, ROLEBINDINGS, ROLES
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.docker_inventory import control_container, read_containers, read_disk_usage
+from sextant._shared.kube.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, ROLEBINDINGS, ROLES
+from sextant._shared.kube.kinds.containers import ContainerState
+from sextant._shared.kube.kinds.docker_inventory import Container, Containers, DiskUsage, Image, User, Volume
+from sextant._systems.kubernetes.apiserver.docker_inventory import DockerInventoryHandler
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 from tests.support.applications import RBAC, obj
 
 pytestmark = pytest.mark.slow

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from sextant.apimachinery import fieldset
+from sextant._shared.kube.apimachinery import fieldset
 from tests.support.validation_differential import resource_of, valid_objects
 
 OBJECTS = valid_objects()

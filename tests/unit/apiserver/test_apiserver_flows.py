@@ -3,14 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from sextant._diagnosis.report import format_missing_flows
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.api._flows import Drop, Flow, NodeRecord, Outcome, Peer, PodRecord
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver._flows.handler import FlowsHandler
-from sextant.apiserver._flows.joining import Rights, build_report
-from sextant.client._flows import read_flows
-from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.flows import read_flows
+from sextant._shared.kube.kinds.flows import Drop, Flow, NodeRecord, Outcome, Peer, PodRecord
+from sextant._systems.kubernetes.apiserver.flows.handler import FlowsHandler
+from sextant._systems.kubernetes.apiserver.flows.joining import Rights, build_report
+from sextant._tools.diagnosis.report import format_missing_flows
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 from tests.support.plans import apply, manifest
 
 WEB = Peer("default", "Deployment", "web", "web-1", "w1")

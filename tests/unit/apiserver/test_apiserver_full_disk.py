@@ -4,14 +4,14 @@ import errno
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.client.resources import CONFIGMAPS
-from sextant.client.rest import RestClient
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.disk.appender import Appender
-from sextant.store.local import local_engine
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.kube.client.rest import RestClient
+from sextant._systems.etcd.disk.appender import Appender
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
 
 pytestmark = pytest.mark.slow
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.api import schemas
-from sextant.apimachinery.protobuf import decode_message, encode_message
-from sextant.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.protobuf import decode_message, encode_message
+from sextant._shared.kube.apimachinery.schema import compile_schema
+from sextant._shared.kube.kinds import schemas
 
 PROPS = "pkg.apis.apiextensions.v1.JSONSchemaProps"
 

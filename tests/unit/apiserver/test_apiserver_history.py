@@ -9,22 +9,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.api.changes import PATH, Change, EventSummary, FieldChange, diff_lines
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.history import archive, recorder
-from sextant.apiserver.history.config import HistoryConfig, discard_archive, read_history_config
-from sextant.apiserver.history.replication import KEY
-from sextant.apiserver.persistence.ciphers import read_encryption_config
-from sextant.apiserver.persistence.keyrange import ObjectStorage
-from sextant.apiserver.server import ApiServerConfig
-from sextant.cli.kubectl.changes import ChangesRequest, print_changes
-from sextant.cli.kubectl.session import Session
-from sextant.client.changes import list_changes
-from sextant.client.discovery import Discovery
-from sextant.client.endpoint import client_for
-from sextant.client.resources import (
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.changes import list_changes
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import (
     CONFIGMAPS,
     CORE_EVENTS,
     DEPLOYMENTS,
@@ -34,13 +26,21 @@ from sextant.client.resources import (
     ROLES,
     SECRETS,
 )
-from sextant.client.rest import RestClient, WriteOptions
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.engine import RangeRequest
-from sextant.store.etcd_client.errors import UnknownOutcomeError
-from sextant.store.local import local_engine
+from sextant._shared.kube.client.rest import RestClient, WriteOptions
+from sextant._shared.kube.kinds.changes import PATH, Change, EventSummary, FieldChange, diff_lines
+from sextant._systems.etcd.disk.wal import Durability, FileOptions
+from sextant._systems.etcd.engine import RangeRequest
+from sextant._systems.etcd.etcd_client.errors import UnknownOutcomeError
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.history import archive, recorder
+from sextant._systems.kubernetes.apiserver.history.config import HistoryConfig, discard_archive, read_history_config
+from sextant._systems.kubernetes.apiserver.history.replication import KEY
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import read_encryption_config
+from sextant._systems.kubernetes.apiserver.persistence.keyrange import ObjectStorage
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.cli.kubectl.changes import ChangesRequest, print_changes
+from sextant._tools.cli.kubectl.session import Session
 from tests.support.apiservers import CLOCK, eventually
 from tests.support.applications import workload
 
@@ -289,7 +289,7 @@ async def test_a_password_that_an_earlier_release_recorded_is_not_served(engine,
     async with serving(engine, tmp_path) as server:
         client = alice(server)
         with monkeypatch.context() as earlier:
-            earlier.setattr("sextant.api._workloads.diff.is_secret_name", lambda _: False)
+            earlier.setattr("sextant._shared.kube.kinds.workloads.diff.is_secret_name", lambda _: False)
             await client.create(CONFIGMAPS, named("web", data=data), "default")
             assert "swordfish" in str(await list_changes(client, name="web"))
         (record,) = (await list_changes(client, name="web")).items
@@ -312,7 +312,7 @@ async def test_a_flood_fills_only_half_of_the_queue(engine, tmp_path, monkeypatc
 
 async def test_servers_of_a_shared_store_have_each_others_changes(engine, tmp_path, monkeypatch):
     # The servers' own APIServices could otherwise be the last batch, which alone survives a compaction.
-    monkeypatch.setattr("sextant.apiserver.aggregation.local._DELAY_SECONDS", 3600)
+    monkeypatch.setattr("sextant._systems.kubernetes.apiserver.aggregation.local._DELAY_SECONDS", 3600)
 
     async def has(server, expected, gaps=0):
         assert await names(alice(server)) == expected

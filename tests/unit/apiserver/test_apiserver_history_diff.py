@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.api._workloads.diff import MAX_FIELDS, diff
-from sextant.api.changes import Change, diff_lines
+from sextant._shared.kube.kinds.changes import Change, diff_lines
+from sextant._shared.kube.kinds.workloads.diff import MAX_FIELDS, diff
 
 HIDDEN = "hunter2"
 

@@ -8,15 +8,15 @@ from urllib.parse import urlencode
 
 import pytest
 
-from sextant.apimachinery.fields import parse_field_selector
-from sextant.apimachinery.labels import parse_selector
-from sextant.apiserver.admission.config_cache import KINDS, ConfigCache
-from sextant.apiserver.admission.matching import Matcher, Target, _covered
-from sextant.apiserver.persistence.encoded import StoredObject, encode
-from sextant.apiserver.podsecurity._replicas import alike_pods
-from sextant.apiserver.podsecurity.admission import Standard
-from sextant.apiserver.policies.dispatcher import PolicyDispatcher
-from sextant.apiserver.webhooks.admission import WebhookDispatcher
+from sextant._shared.kube.apimachinery.fields import parse_field_selector
+from sextant._shared.kube.apimachinery.labels import parse_selector
+from sextant._systems.kubernetes.apiserver.admission.config_cache import KINDS, ConfigCache
+from sextant._systems.kubernetes.apiserver.admission.matching import Matcher, Target, _covered
+from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject, encode
+from sextant._systems.kubernetes.apiserver.podsecurity.admission import Standard
+from sextant._systems.kubernetes.apiserver.podsecurity.replicas import alike_pods
+from sextant._systems.kubernetes.apiserver.policies.dispatcher import PolicyDispatcher
+from sextant._systems.kubernetes.apiserver.webhooks.admission import WebhookDispatcher
 from tests.support.effort import scaled
 
 pytestmark = pytest.mark.slow

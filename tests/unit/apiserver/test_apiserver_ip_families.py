@@ -5,20 +5,20 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from sextant.api._ip_families import parse_ranges
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.objects.allocators import ServiceRanges
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.endpoint import client_for
-from sextant.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICECIDRS, SERVICES, ResourceType
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.simulation._ip_families import parse_families
-from sextant.simulation.nodes import default_nodes
-from sextant.store.local import local_engine
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICECIDRS, SERVICES, ResourceType
+from sextant._shared.kube.kinds.ip_families import parse_ranges
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.objects.allocators import ServiceRanges
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._tools.simulation.ip_families import parse_families
+from sextant._tools.simulation.nodes import default_nodes
 from tests.support.apiservers import bare_cluster
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import becomes

@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.wire import jws
+from sextant._shared.wire import jws
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 KEYS: dict[str, jws.PublicKey] = {jws.key_id(KEY.public_key()): KEY.public_key()}

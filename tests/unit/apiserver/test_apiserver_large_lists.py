@@ -8,23 +8,24 @@ from types import SimpleNamespace
 import orjson
 import pytest
 
-from sextant.api import printers
-from sextant.api.printers._pod_fields import parse_printed_fields
-from sextant.apimachinery import meta, status
-from sextant.apimachinery.gvk import GroupVersionKind
-from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
-from sextant.apiserver.audit.events import Auditor
-from sextant.apiserver.cache import cacher, reader, watchers
-from sextant.apiserver.cache._encodings import IDLE_SECONDS, EncodingBudget, EncodingCache
-from sextant.apiserver.flowcontrol._max_inflight import MaxInFlight
-from sextant.apiserver.flowcontrol.filter import FlowControl
-from sextant.apiserver.handlers import _items, _lists
-from sextant.apiserver.persistence import _bulk, versionview
-from sextant.apiserver.persistence.encoded import StoredObject, encode
-from sextant.foundation import _timeslices, yamlio
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Peer, TransportError
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.concurrency import timeslices
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery import meta, status
+from sextant._shared.kube.apimachinery.gvk import GroupVersionKind
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
+from sextant._shared.kube.kinds import printers
+from sextant._shared.kube.kinds.printers.pod_fields import parse_printed_fields
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Peer, TransportError
+from sextant._systems.kubernetes.apiserver.audit.events import Auditor
+from sextant._systems.kubernetes.apiserver.cache import cacher, reader, watchers
+from sextant._systems.kubernetes.apiserver.cache.encodings import IDLE_SECONDS, EncodingBudget, EncodingCache
+from sextant._systems.kubernetes.apiserver.flowcontrol.filter import FlowControl
+from sextant._systems.kubernetes.apiserver.flowcontrol.max_inflight import MaxInFlight
+from sextant._systems.kubernetes.apiserver.handlers import items, lists
+from sextant._systems.kubernetes.apiserver.persistence import bulk, versionview
+from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject, encode
 from tests.support.waits import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
@@ -41,8 +42,8 @@ def waits(monkeypatch):
         await SystemClock().sleep(0)
 
     counted = []
-    monkeypatch.setitem(_timeslices.TimeSlice.__init__.__kwdefaults__, "seconds", 0)
-    monkeypatch.setattr(_timeslices.TimeSlice, "wait", wait)
+    monkeypatch.setitem(timeslices.TimeSlice.__init__.__kwdefaults__, "seconds", 0)
+    monkeypatch.setattr(timeslices.TimeSlice, "wait", wait)
     return counted
 
 
@@ -50,10 +51,10 @@ def waits(monkeypatch):
 async def large(api, monkeypatch):
     """A remote client of a server for which eight objects are many."""
     for module, name, value in (
-        (_lists, "STREAMED_BYTES", 500),
-        (_lists, "PIECE_BYTES", 200),
+        (lists, "STREAMED_BYTES", 500),
+        (lists, "PIECE_BYTES", 200),
         (watchers, "REPLAY_BYTES", 500),
-        (_bulk, "_PAGE_BYTES", 1000),
+        (bulk, "_PAGE_BYTES", 1000),
         (reader, "FIRST_PAGE_SIZE", 3),
         (cacher, "FIRST_PAGE_SIZE", 3),
     ):
@@ -73,8 +74,8 @@ def encoded(monkeypatch):
         names.append(meta.name(orjson.loads(text)))
         return original(message, text)
 
-    names, original = [], _items.encode_json
-    monkeypatch.setattr(_items, "encode_json", encode_json)
+    names, original = [], items.encode_json
+    monkeypatch.setattr(items, "encode_json", encode_json)
     return names
 
 
@@ -222,7 +223,7 @@ async def test_only_a_large_write_yields(api, waits):
 async def test_large_yaml_is_parsed_in_slices_and_audited(api, waits, monkeypatch):
     lines, rule = [], SimpleNamespace(level="Request", omit_stages=(), omit_managed_fields=False)
     api.server.handler.auditor = Auditor(SimpleNamespace(rule_for=lambda *_: rule), SimpleNamespace(write=lines.append))
-    monkeypatch.setitem(_timeslices.run_in_slices.__kwdefaults__, "seconds", 0)
+    monkeypatch.setitem(timeslices.run_in_slices.__kwdefaults__, "seconds", 0)
     data = dict.fromkeys(NAMES, "x" * 2000)
     sent = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data}
     for method, path, syntax in (("POST", PATH, "yaml"), ("PATCH", f"{PATH}/a?fieldManager=m", "apply-patch+yaml")):
@@ -318,8 +319,8 @@ async def test_a_compaction_within_a_page_makes_the_client_skip_nothing(large, m
 async def test_the_cache_converts_changes_without_waiting_for_bulk_work(api, monkeypatch):
     await api.get(PATH)
     cache = api.server.registry.store_of("", "configmaps").kind.cache
-    monkeypatch.setattr(cache, "_prepare", lambda _: _timeslices.TimeSlice().wait())
-    async with _timeslices._QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
+    monkeypatch.setattr(cache, "_prepare", lambda _: timeslices.TimeSlice().wait())
+    async with timeslices._QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
         document = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
         objects = api.server.registry.store_of("", "configmaps").kind.objects
         await objects.create(objects.key("default", "a"), encode(document))

@@ -13,15 +13,16 @@ from types import SimpleNamespace
 import orjson
 import pytest
 
-from sextant.apimachinery import _steps
-from sextant.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
-from sextant.apiserver.audit.events import Auditor
-from sextant.apiserver.crd.serving import CompiledVersion
-from sextant.apiserver.handlers import _lists
-from sextant.foundation import _timeslices, jsonio
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Peer
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.concurrency import timeslices
+from sextant._shared.foundation.formats import jsonio
+from sextant._shared.kube.apimachinery import steps
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Peer
+from sextant._systems.kubernetes.apiserver.audit.events import Auditor
+from sextant._systems.kubernetes.apiserver.crd.serving import CompiledVersion
+from sextant._systems.kubernetes.apiserver.handlers import lists
 
 pytestmark = pytest.mark.slow
 
@@ -38,9 +39,9 @@ def slices(monkeypatch):
         await SystemClock().sleep(0)
 
     calls = [0]
-    monkeypatch.setitem(_timeslices.TimeSlice.__init__.__kwdefaults__, "seconds", 0)
-    monkeypatch.setitem(_timeslices.run_in_slices.__kwdefaults__, "seconds", 0)
-    monkeypatch.setattr(_timeslices.TimeSlice, "wait", wait)
+    monkeypatch.setitem(timeslices.TimeSlice.__init__.__kwdefaults__, "seconds", 0)
+    monkeypatch.setitem(timeslices.run_in_slices.__kwdefaults__, "seconds", 0)
+    monkeypatch.setattr(timeslices.TimeSlice, "wait", wait)
     return calls
 
 
@@ -117,8 +118,8 @@ async def test_a_client_that_leaves_while_its_write_is_audited_is_still_logged(a
         await SystemClock().sleep(0)
 
     lines, waits, last_wait = audit(api), [], None
-    monkeypatch.setitem(_timeslices.run_in_slices.__kwdefaults__, "seconds", 3600)
-    monkeypatch.setattr(_timeslices.TimeSlice, "wait", wait)
+    monkeypatch.setitem(timeslices.run_in_slices.__kwdefaults__, "seconds", 3600)
+    monkeypatch.setattr(timeslices.TimeSlice, "wait", wait)
     await api.post(PATH, config_map("a", 1, "a" * 100_000))
     last_wait = 2 * len(waits) - 1  # the pause before the second request's last stage
     sent = config_map("b", 1, "a" * 100_000)
@@ -131,7 +132,7 @@ async def test_a_client_that_leaves_while_its_write_is_audited_is_still_logged(a
 @pytest.mark.parametrize("omits", [False, True])
 async def test_a_large_list_is_logged_like_a_small_one_but_item_by_item(api, slices, monkeypatch, omits):
     async def logged(accept, streamed_bytes):
-        monkeypatch.setattr(_lists, "STREAMED_BYTES", streamed_bytes)
+        monkeypatch.setattr(lists, "STREAMED_BYTES", streamed_bytes)
         with counting(slices):
             await api.get(PATH, accept=accept)
         event = orjson.loads(lines[-1])
@@ -152,12 +153,12 @@ async def test_a_large_list_is_logged_like_a_small_one_but_item_by_item(api, sli
 def test_keys_that_are_sorted_in_runs_are_in_order():
     chance, pauses = random.Random(1), []
     fields = {str(chance.random()): None for _ in range(9000)}
-    token = _steps.AFTER_STEPS.set(lambda: pauses.append(None))
+    token = steps.AFTER_STEPS.set(lambda: pauses.append(None))
     try:
-        assert _steps.sorted_keys(fields) == sorted(fields)
+        assert steps.sorted_keys(fields) == sorted(fields)
     finally:
-        _steps.AFTER_STEPS.reset(token)
-    assert len(pauses) >= len(fields) // _steps.STEPS
+        steps.AFTER_STEPS.reset(token)
+    assert len(pauses) >= len(fields) // steps.STEPS
 
 
 @pytest.mark.parametrize("colon", [":", "\\u003a", "\\u003A", "\\\\u003a"])
@@ -170,7 +171,7 @@ async def test_openapi_gets_a_large_schema_in_slices_and_unparsed(slices):
     spec = {"type": "object", "properties": {f"é{number}": {"description": "a" * 999} for number in range(1000)}}
     schema = {"type": "object", "required": ["spec"], "properties": {"spec": spec}}
     version = CompiledVersion({"schema": {"openAPIV3Schema": schema}})
-    outline = await _timeslices.run_in_slices(version.outline, is_repeatable=False)
+    outline = await timeslices.run_in_slices(version.outline, is_repeatable=False)
     assert isinstance(outline["properties"]["spec"], orjson.Fragment)
     assert orjson.dumps(outline) == orjson.dumps(schema)
     assert len(slices) > 15

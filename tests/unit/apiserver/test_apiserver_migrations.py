@@ -7,17 +7,17 @@ import msgspec
 import orjson
 import pytest
 
-from sextant.apiserver._migrations import steps
-from sextant.apiserver._migrations.steps import SETTLED_STEPS, STAMP
-from sextant.apiserver.assembly import ControlPlaneFeatures
-from sextant.apiserver.persistence.ciphers import EncryptionConfig
-from sextant.apiserver.persistence.encoded import encode
-from sextant.apiserver.persistence.encryption import EncryptedBackend
-from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
-from sextant.store.local import local_engine
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import ControlPlaneFeatures
+from sextant._systems.kubernetes.apiserver.migrations import steps
+from sextant._systems.kubernetes.apiserver.migrations.steps import SETTLED_STEPS, STAMP
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import EncryptionConfig
+from sextant._systems.kubernetes.apiserver.persistence.encoded import encode
+from sextant._systems.kubernetes.apiserver.persistence.encryption import EncryptedBackend
+from sextant._systems.kubernetes.apiserver.server import ApiServer, ApiServerConfig
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from sextant.store.engine import StoreError
+from sextant._systems.etcd.engine import StoreError
 from tests.unit.apiserver.conftest import CONFIG_MAPS
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.handlers.patch import JSON_PATCH, STRATEGIC_PATCH
-from sextant.client.resources import DEPLOYMENTS, PODS
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, PODS
+from sextant._systems.kubernetes.apiserver.handlers.patch import JSON_PATCH, STRATEGIC_PATCH
 from tests.support.version_cases import pod, workload
 from tests.unit.apiserver.test_apiserver_profiles import serving
 

@@ -6,19 +6,19 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.api.kinds import Resource, Subresource, catalog
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.openapi.handler import PROTOBUF_V2, PROTOBUF_V2_ANSWERED, OpenAPI
-from sextant.apiserver.openapi.protobuf import encode_v2
-from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.path import resolve
-from sextant.apiserver.request.routes import Routes
-from sextant.apiserver.request.served import ServedResources
-from sextant.apiserver.request.user import ANONYMOUS
-from sextant.foundation import _timeslices
-from sextant.foundation.clock import VirtualClock
-from sextant.wire.http.messages import Headers, Peer, Request, Response
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.concurrency import timeslices
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.kinds.kinds import Resource, Subresource, catalog
+from sextant._shared.wire.http.messages import Headers, Peer, Request, Response
+from sextant._systems.kubernetes.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant._systems.kubernetes.apiserver.openapi.handler import PROTOBUF_V2, PROTOBUF_V2_ANSWERED, OpenAPI
+from sextant._systems.kubernetes.apiserver.openapi.protobuf import encode_v2
+from sextant._systems.kubernetes.apiserver.request.context import RequestContext
+from sextant._systems.kubernetes.apiserver.request.path import resolve
+from sextant._systems.kubernetes.apiserver.request.routes import Routes
+from sextant._systems.kubernetes.apiserver.request.served import ServedResources
+from sextant._systems.kubernetes.apiserver.request.user import ANONYMOUS
 
 CUSTOM = {
     "type": "object",
@@ -333,7 +333,7 @@ async def test_a_document_is_of_one_moment_though_rendering_yields(monkeypatch):
     openapi = OpenAPI(ServedResources(registry, Routes()), schemas.get, "v1", freeze=lambda: dict(schemas).get)
     await ask(openapi, "/openapi/v3")
     slices = iter([True])
-    monkeypatch.setattr(_timeslices.TimeSlice, "is_used_up", lambda _: next(slices, False))
-    monkeypatch.setattr(_timeslices.TimeSlice, "wait", remove_the_definition)
+    monkeypatch.setattr(timeslices.TimeSlice, "is_used_up", lambda _: next(slices, False))
+    monkeypatch.setattr(timeslices.TimeSlice, "wait", remove_the_definition)
     assert "com.example.v1.Widget" in (await document(openapi, "/openapi/v2"))["definitions"]
     assert "com.example.v1.Widget" not in (await document(openapi, "/openapi/v2"))["definitions"]

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from sextant.apiserver.persistence.leases import LeasePool
-from sextant.store.errors import Reason, RefusedError
+from sextant._systems.etcd.errors import Reason, RefusedError
+from sextant._systems.kubernetes.apiserver.persistence.leases import LeasePool
 
 EVENTS = "/api/v1/namespaces/default/events"
 EVENT = {"metadata": {"name": "a"}, "involvedObject": {"kind": "Pod", "namespace": "default", "name": "a"}}

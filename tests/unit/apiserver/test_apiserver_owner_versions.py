@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.api import zerovalues
-from sextant.apimachinery import managedfields
-from sextant.apimachinery._owner_versions import Versions
+from sextant._shared.kube.apimachinery import managedfields
+from sextant._shared.kube.apimachinery.owner_versions import Versions
+from sextant._shared.kube.kinds import zerovalues
 
 TARGET = "targetCPUUtilizationPercentage"
 

@@ -6,10 +6,14 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from sextant.apiserver.pki.certificates import AUTHORITY_LIFETIME_SECONDS, LEAF_LIFETIME_SECONDS, load_pair
-from sextant.apiserver.pki.cluster import ClusterPKI, PairFiles
-from sextant.foundation._platform.files import is_private
-from sextant.foundation.clock import VirtualClock
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.platform.files import is_private
+from sextant._systems.kubernetes.apiserver.pki.certificates import (
+    AUTHORITY_LIFETIME_SECONDS,
+    LEAF_LIFETIME_SECONDS,
+    load_pair,
+)
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI, PairFiles
 
 
 def certificate(files: PairFiles) -> x509.Certificate:

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from sextant.apimachinery.meta import rfc3339
+from sextant._shared.kube.apimachinery.meta import rfc3339
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 REQUESTS = "/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests"

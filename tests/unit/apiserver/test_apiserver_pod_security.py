@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apiserver.podsecurity.admission import Standard
+from sextant._systems.kubernetes.apiserver.podsecurity.admission import Standard
 
 CONFINED = {
     "allowPrivilegeEscalation": False,

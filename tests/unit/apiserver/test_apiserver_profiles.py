@@ -5,23 +5,30 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import click
 import pytest
 
-from sextant.api import schemas
-from sextant.api._versions import history
-from sextant.api._versions.gates import GATES, UNGATED, features_off
-from sextant.api._versions.profile import DEFAULT_PROFILE, VERSIONS, ApiProfile
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.config import AdmissionConfig
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.server import ApiServerConfig
-from sextant.cli.kubeapiserver._profile import read_profile
-from sextant.cli.kubeapiserver.flags import Flags
-from sextant.client.endpoint import client_for
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, DEPLOYMENTS, JOBS, NAMESPACES, PODS, ResourceType
-from sextant.controllers.program.flags import kube_controller_manager
-from sextant.scheduler.program.flags import kube_scheduler
-from sextant.simulation._builder import Blueprint, build_cluster
-from sextant.simulation.clock import SimulationClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import (
+    CUSTOMRESOURCEDEFINITIONS,
+    DEPLOYMENTS,
+    JOBS,
+    NAMESPACES,
+    PODS,
+    ResourceType,
+)
+from sextant._shared.kube.kinds import schemas
+from sextant._shared.kube.kinds.versions import history
+from sextant._shared.kube.kinds.versions.gates import GATES, UNGATED, features_off
+from sextant._shared.kube.kinds.versions.profile import DEFAULT_PROFILE, VERSIONS, ApiProfile
+from sextant._systems.kubernetes.apiserver.admission.config import AdmissionConfig
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import ServerConfig
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.controllers.program.flags import kube_controller_manager
+from sextant._systems.kubernetes.scheduler.program.flags import kube_scheduler
+from sextant._tools.cli.kubeapiserver.flags import Flags
+from sextant._tools.cli.kubeapiserver.profile import read_profile
+from sextant._tools.simulation.builder import Blueprint, build_cluster
+from sextant._tools.simulation.clock import SimulationClock
 from tests.support.apiservers import eventually
 from tests.support.version_cases import disagreements, pod, workload
 

@@ -6,12 +6,18 @@ import random
 import orjson
 import pytest
 
-from sextant.api import schemas
-from sextant.api.kinds import catalog
-from sextant.apimachinery.protobuf import ProtobufError, decode_message, encode_message, message_of, watch_frame
-from sextant.apimachinery.protobuf._from_json import encode_json
-from sextant.apimachinery.protobuf.fields import META, _table, fields_of, is_plain_list, resolve
-from sextant.apiserver._migrations.crd_schemas import well_typed
+from sextant._shared.kube.apimachinery.protobuf import (
+    ProtobufError,
+    decode_message,
+    encode_message,
+    message_of,
+    watch_frame,
+)
+from sextant._shared.kube.apimachinery.protobuf.fields import META, _table, fields_of, is_plain_list, resolve
+from sextant._shared.kube.apimachinery.protobuf.from_json import encode_json
+from sextant._shared.kube.kinds import schemas
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._systems.kubernetes.apiserver.migrations.crd_schemas import well_typed
 from tests.support import protobuf_reference_decoder, protobuf_reference_encoder
 
 SCHEMA = {"type": "string"}

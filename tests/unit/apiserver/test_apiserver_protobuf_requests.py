@@ -4,9 +4,8 @@ import math
 
 import pytest
 
-from sextant.api.kinds import catalog
-from sextant.apimachinery import meta, status
-from sextant.apimachinery.protobuf import (
+from sextant._shared.kube.apimachinery import meta, status
+from sextant._shared.kube.apimachinery.protobuf import (
     MEDIA_TYPE,
     decode_envelope,
     decode_message,
@@ -14,6 +13,7 @@ from sextant.apimachinery.protobuf import (
     encode_message,
     message_of,
 )
+from sextant._shared.kube.kinds.kinds import catalog
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 SIZE = {"type": "integer", "minimum": 0.5, "x-kubernetes-validations": [{"rule": "self > 0"}], "default": 4}

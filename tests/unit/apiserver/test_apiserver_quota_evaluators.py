@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from sextant.api.usage import counted_kind, usage_of
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import RESOURCEQUOTAS, ResourceType
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import RESOURCEQUOTAS, ResourceType
+from sextant._shared.kube.kinds.usage import counted_kind, usage_of
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 NAMESPACE = "/api/v1/namespaces/default"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import ResourceType
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, decode_envelope
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import ResourceType
 from tests.unit.apiserver.test_apiserver_profiles import code_of, serving
 
 GROUP = "flowcontrol.apiserver.k8s.io"

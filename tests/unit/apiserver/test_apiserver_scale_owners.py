@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.rest import WriteOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import WriteOptions
 from tests.support.apiservers import bare_cluster
 
 pytestmark = pytest.mark.slow

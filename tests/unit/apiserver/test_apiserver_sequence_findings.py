@@ -4,11 +4,11 @@ import copy
 
 import pytest
 
-from sextant.apiserver.admission.chain import BasePlugin
-from sextant.apiserver.crd.serving import CustomStrategy
-from sextant.apiserver.persistence.keyrange import ObjectStorage
-from sextant.apiserver.subresources.pods import PodSubresources
-from sextant.store.errors import Reason, RefusedError
+from sextant._systems.etcd.errors import Reason, RefusedError
+from sextant._systems.kubernetes.apiserver.admission.chain import BasePlugin
+from sextant._systems.kubernetes.apiserver.crd.serving import CustomStrategy
+from sextant._systems.kubernetes.apiserver.persistence.keyrange import ObjectStorage
+from sextant._systems.kubernetes.apiserver.subresources.pods import PodSubresources
 
 CORE = "/api/v1/namespaces/default"
 PODS = f"{CORE}/pods"

@@ -6,23 +6,23 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver import cluster_keys, endpoint_reconciler
-from sextant.apiserver.admission.chain import BasePlugin
-from sextant.apiserver.admission.plugins.quota_status import QuotaStatusWriter
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.objects.allocators import ServiceRanges
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client import resources
-from sextant.client.endpoint import client_for
-from sextant.controllers.context import ControllersConfig
-from sextant.controllers.factory import manager_on
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import RangeRequest, prefix_end
-from sextant.store.local import local_engine
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._systems.etcd.engine import RangeRequest, prefix_end
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver import cluster_keys, endpoint_reconciler
+from sextant._systems.kubernetes.apiserver.admission.chain import BasePlugin
+from sextant._systems.kubernetes.apiserver.admission.plugins.quota_status import QuotaStatusWriter
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.objects.allocators import ServiceRanges
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.controllers.context import ControllersConfig
+from sextant._systems.kubernetes.controllers.factory import manager_on
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import becomes
 

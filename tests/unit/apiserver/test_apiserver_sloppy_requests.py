@@ -3,12 +3,12 @@
 import orjson
 import pytest
 
-from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
-from sextant.apiserver._migrations.spellings import mended
-from sextant.apiserver._migrations.steps import migrate_objects
-from sextant.apiserver.persistence.encoded import encode
-from sextant.apiserver.subresources.pods import PodSubresources
-from sextant.apiserver.subresources.scale import ScaleHandlers
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
+from sextant._systems.kubernetes.apiserver.migrations.spellings import mended
+from sextant._systems.kubernetes.apiserver.migrations.steps import migrate_objects
+from sextant._systems.kubernetes.apiserver.persistence.encoded import encode
+from sextant._systems.kubernetes.apiserver.subresources.pods import PodSubresources
+from sextant._systems.kubernetes.apiserver.subresources.scale import ScaleHandlers
 
 CORE = "/api/v1/namespaces/default"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"

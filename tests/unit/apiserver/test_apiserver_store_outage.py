@@ -5,15 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.plugins import quota
-from sextant.apiserver.persistence.compaction import compact_regularly
-from sextant.client import resources
-from sextant.cluster.serve import _is_unforeseen
-from sextant.foundation.clock import VirtualClock
-from sextant.store.engine import CompareTarget
-from sextant.store.errors import Code
-from sextant.store.etcd_client import UnavailableError
+from sextant._cluster.serve import _is_unforeseen
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources
+from sextant._systems.etcd.engine import CompareTarget
+from sextant._systems.etcd.errors import Code
+from sextant._systems.etcd.etcd_client import UnavailableError
+from sextant._systems.kubernetes.apiserver.admission.plugins import quota
+from sextant._systems.kubernetes.apiserver.persistence.compaction import compact_regularly
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import becomes
 from tests.unit.apiserver.test_apiserver_shared_store import admin, engine, limit, server_on, started_together

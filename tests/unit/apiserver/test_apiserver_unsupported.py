@@ -3,8 +3,8 @@
 import orjson
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, ResourceType
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, ResourceType
 from tests.support.apiservers import bare_cluster
 
 pytestmark = pytest.mark.slow

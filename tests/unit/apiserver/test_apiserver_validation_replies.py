@@ -5,12 +5,18 @@ import base64
 import orjson
 import pytest
 
-from sextant.api import strategies
-from sextant.apimachinery.schema import check_structural
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NETWORKPOLICIES, PODS, SERVICEACCOUNTS, ResourceType
-from sextant.client.rest import DeleteOptions
-from sextant.mesh.model.kinds import definitions as mesh_definitions
+from sextant._shared.kube.apimachinery.schema import check_structural
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import (
+    CUSTOMRESOURCEDEFINITIONS,
+    NETWORKPOLICIES,
+    PODS,
+    SERVICEACCOUNTS,
+    ResourceType,
+)
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._shared.kube.kinds import strategies
+from sextant._systems.mesh.model.kinds import definitions as mesh_definitions
 from tests.support.apiservers import bare_cluster, eventually
 from tests.support.validation import changed, resource_of, valid
 from tests.support.validation_cases import BALANCER, DEPLOYMENT, GATED, JOB, OWNER, POD, STATEFUL_SET

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import orjson
 import pytest
 
-from sextant.apiserver.request._watch_socket import _EventStream
-from sextant.wire.http.messages import UpgradeRefusedError
+from sextant._shared.wire.http.messages import UpgradeRefusedError
+from sextant._systems.kubernetes.apiserver.request.watch_socket import _EventStream
 from tests.support.waits import until
 from tests.unit.apiserver.conftest import CONFIG_MAPS
 

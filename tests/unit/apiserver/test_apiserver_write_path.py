@@ -7,12 +7,12 @@ import uuid
 import orjson
 import pytest
 
-from sextant.apimachinery.names import new_uid
-from sextant.apimachinery.schema import NestingError, compile_schema
-from sextant.apiserver.admission.chain import BasePlugin, only_for
-from sextant.apiserver.admission.plugins.nodes import TaintNodesByCondition
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Peer
+from sextant._shared.kube.apimachinery.names import new_uid
+from sextant._shared.kube.apimachinery.schema import NestingError, compile_schema
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Peer
+from sextant._systems.kubernetes.apiserver.admission.chain import BasePlugin, only_for
+from sextant._systems.kubernetes.apiserver.admission.plugins.nodes import TaintNodesByCondition
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 

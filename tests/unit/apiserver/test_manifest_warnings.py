@@ -2,10 +2,10 @@
 
 from functools import partial
 
-from sextant.client._apply.manifests import Manifest
-from sextant.testing.background import _apply
-from sextant.testing.envtest.assets import read_warnings, record_warning
-from sextant.testing.manifests import apply_manifests
+from sextant._shared.kube.client.apply.manifests import Manifest
+from sextant._tools.testkit.background import _apply
+from sextant._tools.testkit.envtest.assets import read_warnings, record_warning
+from sextant._tools.testkit.manifests import apply_manifests
 from tests.unit.apiserver.test_apiserver_profiles import serving
 
 OBJECTS = [{"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": name}} for name in "ab"]

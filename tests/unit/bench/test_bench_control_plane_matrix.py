@@ -11,13 +11,13 @@ import pytest
 from bench.matrix._control_plane import admission, controllers, kinds, requests, selecting, store
 from bench.matrix._control_plane.servers import plain
 from bench.matrix.matrix import groups_of
-from sextant import apiserver
-from sextant.api.kinds import catalog
-from sextant.apiserver.admission.chain import BasePlugin
-from sextant.apiserver.handlers import patch
-from sextant.controllers.builtin import CONTROLLERS
-from sextant.store.etcd_api.grpc_services import GrpcServices
-from sextant.store.etcd_api.methods import Methods
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._systems.etcd.etcd_api.grpc_services import GrpcServices
+from sextant._systems.etcd.etcd_api.methods import Methods
+from sextant._systems.kubernetes import apiserver
+from sextant._systems.kubernetes.apiserver.admission.chain import BasePlugin
+from sextant._systems.kubernetes.apiserver.handlers import patch
+from sextant._systems.kubernetes.controllers.builtin import CONTROLLERS
 
 pytestmark = pytest.mark.slow
 
@@ -36,7 +36,8 @@ def subjects(topic, depth=1):
 
 def classes_of_the_api_server():
     modules = [
-        importlib.import_module(one.name) for one in pkgutil.walk_packages(apiserver.__path__, "sextant.apiserver.")
+        importlib.import_module(one.name)
+        for one in pkgutil.walk_packages(apiserver.__path__, "sextant._systems.kubernetes.apiserver.")
     ]
     return {value for module in modules for value in vars(module).values() if inspect.isclass(value)}
 
@@ -79,10 +80,10 @@ def test_every_controller():
 
 
 def test_every_call_of_etcds_api(monkeypatch):
-    monkeypatch.setattr("sextant.store.etcd_api.grpc_services.Services", MagicMock())
-    monkeypatch.setattr("sextant.store.etcd_api.grpc_services.FastPath", MagicMock())
-    monkeypatch.setattr("sextant.store.etcd_api.grpc_services.Health", MagicMock())
-    monkeypatch.setattr("sextant.store.etcd_api.methods.WatchService", MagicMock())
+    monkeypatch.setattr("sextant._systems.etcd.etcd_api.grpc_services.Services", MagicMock())
+    monkeypatch.setattr("sextant._systems.etcd.etcd_api.grpc_services.FastPath", MagicMock())
+    monkeypatch.setattr("sextant._systems.etcd.etcd_api.grpc_services.Health", MagicMock())
+    monkeypatch.setattr("sextant._systems.etcd.etcd_api.methods.WatchService", MagicMock())
     services = GrpcServices(Methods(MagicMock(request_bytes=0))).services
     methods = {call.args[0].rpartition("/")[2] for call in services.method_calls}
     measured = {method for subject in subjects("etcd") for method in subject.split("+")}

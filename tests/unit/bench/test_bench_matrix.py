@@ -14,15 +14,15 @@ from bench.matrix._report import TOPICS, matches
 from bench.matrix._runner import Cost, Group, run_groups, selected, timed
 from bench.matrix._samples import SHAPES
 from bench.matrix.matrix import groups_of
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation.registry import Registry
-from sextant.metrics.flags import Flags
-from sextant.metrics.promql.syntax.functions import AGGREGATORS, FUNCTIONS
-from sextant.metrics.promql.syntax.parser import _PRECEDENCE
-from sextant.metrics.remote.read_handler import _FORMS
-from sextant.metrics.web.builder import build_site
-from sextant.prometheus.textparse.formats import Protocol, accept_header
-from sextant.telemetry.component import CONNECTOR, EXPORTER, PROCESSOR
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation.registry import Registry
+from sextant._shared.promlib.textparse.formats import Protocol, accept_header
+from sextant._systems.collector.component import CONNECTOR, EXPORTER, PROCESSOR
+from sextant._systems.prometheus.flags import Flags
+from sextant._systems.prometheus.promql.syntax.functions import AGGREGATORS, FUNCTIONS
+from sextant._systems.prometheus.promql.syntax.parser import _PRECEDENCE
+from sextant._systems.prometheus.remote.read_handler import _FORMS
+from sextant._systems.prometheus.web.builder import build_site
 
 ROUTES_WITHOUT_ROW = {
     "operates or describes the server": "/- /admin /features /metrics /notifications /openapi.yaml /status /version",

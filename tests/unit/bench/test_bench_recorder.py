@@ -186,7 +186,7 @@ def test_a_file_of_another_format_is_refused(tmp_path):
 
 @pytest.fixture
 def checkout(tmp_path):
-    for name in ("src/a.py", "bench/results.json", "bench/store/README.md", "README.md"):
+    for name in ("src/a.py", "bench/results.json", "bench/etcd/README.md", "README.md"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
     author = ["-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
@@ -196,7 +196,7 @@ def checkout(tmp_path):
 
 
 def test_results_pages_and_the_choice_of_peers_may_differ_from_the_commit(checkout):
-    for name in ("bench/results.json", "bench/store/README.md", "bench/store/plot.svg", "README.md"):
+    for name in ("bench/results.json", "bench/etcd/README.md", "bench/etcd/plot.svg", "README.md"):
         (checkout / name).write_text("changed")
     head = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=checkout, text=True).strip()
     assert measured_commit(checkout, "compiled", {"SEXTANT_ETCD": "etcd", "SEXTANT_BENCH_GRPC_GO": "server"}) == head

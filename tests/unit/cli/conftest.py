@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from sextant.cli.main import main
-from sextant.simulation.nodes import default_nodes
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._tools.cli.main import main
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import default_nodes
 
 
 class LoopThread:

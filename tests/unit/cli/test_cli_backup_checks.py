@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._capture import reading
-from sextant.cluster._stores import record_restored
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots import revisions
-from sextant.cluster.snapshots.transfer import import_snapshot
-from sextant.cluster.supervision import backup_schedule, backups
-from sextant.cluster.supervision._backup_warnings import backup_warnings
-from sextant.foundation import _fstab
-from sextant.foundation._reporting import CommandError
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.trees import remove_tree
+from sextant._cluster.capture import reading
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots import revisions
+from sextant._cluster.snapshots.transfer import import_snapshot
+from sextant._cluster.stores import record_restored
+from sextant._cluster.supervision import backup_schedule, backups
+from sextant._cluster.supervision.backup_warnings import backup_warnings
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files import fstab
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.reporting import CommandError
 from tests.support.archives import write_earlier_archive
 from tests.support.effort import scaled
 
@@ -324,13 +324,13 @@ def unmounted(tmp_path, monkeypatch):
         f"/dev/c\t{tmp_path}/my\\040disk/ ext4",
     ]
     (tmp_path / "fstab").write_text("\r\n".join(lines))
-    monkeypatch.setattr(_fstab, "FSTAB", tmp_path / "fstab")
+    monkeypatch.setattr(fstab, "FSTAB", tmp_path / "fstab")
     (tmp_path / "my disk").mkdir()
     return tmp_path / "my disk"
 
 
 def test_a_disk_that_is_mounted_or_unlisted_is_not_missed(unmounted):
-    assert [_fstab.unmounted_disk(path) for path in (Path("/proc/sys"), unmounted.parent)] == [None, None]
+    assert [fstab.unmounted_disk(path) for path in (Path("/proc/sys"), unmounted.parent)] == [None, None]
 
 
 @pytest.mark.parametrize("folder", [".", "sextant"])

@@ -10,11 +10,11 @@ import tarfile
 
 import pytest
 
-from sextant.cluster._capture.tar_trees import add_changing
-from sextant.cluster.defaults import config_files
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision import backups
-from sextant.foundation import mountinfo
+from sextant._cluster.capture.tar_trees import add_changing
+from sextant._cluster.defaults import config_files
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision import backups
+from sextant._shared.foundation.files import mountinfo
 
 
 @pytest.mark.parametrize(

@@ -8,18 +8,18 @@ import tarfile
 import pytest
 from pyrage import x25519
 
-from sextant.apiserver.persistence.ciphers import read_encryption_config
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots import revisions
-from sextant.cluster.snapshots.saving import save_snapshot
-from sextant.cluster.supervision import backups
-from sextant.cluster.supervision._backup_warnings import backup_warnings
-from sextant.cluster.supervision.backup_schedule import Schedule, back_up_if_due
-from sextant.foundation import exit_codes
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest, TxnRequest
-from sextant.store.local import local_engine
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots import revisions
+from sextant._cluster.snapshots.saving import save_snapshot
+from sextant._cluster.supervision import backups
+from sextant._cluster.supervision.backup_schedule import Schedule, back_up_if_due
+from sextant._cluster.supervision.backup_warnings import backup_warnings
+from sextant._shared.foundation import exit_codes
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest, TxnRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import read_encryption_config
 from tests.support.archives import ENCRYPTION, write_earlier_archive
 
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ import os
 
 import pytest
 
-from sextant.cluster.snapshots.saving import save_snapshot
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest
-from sextant.store.local import local_engine
+from sextant._cluster.snapshots.saving import save_snapshot
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest
+from sextant._systems.etcd.local import local_engine
 from tests.unit.cli import test_cli_backup_defaults as defaults
 from tests.unit.cli.test_cli_backup_defaults import layout, warnings  # noqa: F401 - a fixture
 

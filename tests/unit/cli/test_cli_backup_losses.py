@@ -10,21 +10,21 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from pyrage import x25519
 
-from sextant.apiserver.persistence.ciphers import read_encryption_config
-from sextant.cluster._capture import copying
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.snapshots import revisions
-from sextant.cluster.snapshots.saving import save_snapshot
-from sextant.cluster.supervision import backups
-from sextant.cluster.supervision._backup_warnings import backup_warnings
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest, TxnRequest
-from sextant.store.local import local_engine
+from sextant._cluster.capture import copying
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.snapshots import revisions
+from sextant._cluster.snapshots.saving import save_snapshot
+from sextant._cluster.supervision import backups
+from sextant._cluster.supervision.backup_warnings import backup_warnings
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest, TxnRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import read_encryption_config
 from tests.support.archives import ENCRYPTION, write_earlier_archive
 
 pytestmark = pytest.mark.slow

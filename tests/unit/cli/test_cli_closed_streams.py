@@ -9,7 +9,7 @@ pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import os, sys, types
-from sextant.cli import launch
+from sextant._tools.cli import launch
 
 def main():
     assert [stream.buffer.fileno() for stream in (sys.stdin, sys.stdout, sys.stderr)] == [0, 1, 2]
@@ -19,7 +19,7 @@ def main():
     print("err", file=sys.stderr, flush=True)
     sys.exit(42)
 
-sys.modules["sextant.cli.main"] = types.SimpleNamespace(main=main)
+sys.modules["sextant._tools.cli.main"] = types.SimpleNamespace(main=main)
 launch()
 """
 

@@ -15,14 +15,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cluster import layout as layout_module
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import supervisor_pid
-from sextant.cluster.supervision.ports import PortInUseError, require_free
-from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, load_states, save_states
-from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
-from sextant.foundation.clock import SystemClock
-from sextant.testing.ports import free_port
+from sextant._cluster import layout as layout_module
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import supervisor_pid
+from sextant._cluster.supervision.ports import PortInUseError, require_free
+from sextant._cluster.supervision.process_status import Phase, ProcessState, last_lines, load_states, save_states
+from sextant._cluster.supervision.supervisor import ProcessSpec, Supervisor
+from sextant._shared.foundation.clock import SystemClock
+from sextant._tools.testkit.ports import free_port
 
 
 @contextmanager

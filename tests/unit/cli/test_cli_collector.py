@@ -14,7 +14,7 @@ def output_of(code):
 
 
 def test_importing_the_command_leaves_the_thresholds_alone():
-    code = "import gc; own = gc.get_threshold(); import sextant.cli.main; print(gc.get_threshold() == own)"
+    code = "import gc; own = gc.get_threshold(); import sextant._tools.cli.main; print(gc.get_threshold() == own)"
     assert output_of(code) == "True\n"
 
 

@@ -7,11 +7,11 @@ import sys
 import click
 import pytest
 
-from sextant.cli import main
-from sextant.cli._linux_only import PORTABLE_VERBS, is_linux
-from sextant.cli.durations import parse_duration
-from sextant.cli.main import COMMANDS, wants_traceback
-from sextant.cli.options import ResourceCommand
+from sextant._tools.cli import main
+from sextant._tools.cli.durations import parse_duration
+from sextant._tools.cli.linux_only import PORTABLE_VERBS, is_linux
+from sextant._tools.cli.main import COMMANDS, wants_traceback
+from sextant._tools.cli.options import ResourceCommand
 
 
 @pytest.mark.slow
@@ -134,7 +134,7 @@ def test_completion_answers(tmp_path):
 
 
 def test_components_are_all_of_the_registry(cli):
-    from sextant.distribution import BUILTIN_FACTORIES
+    from sextant._cluster.distribution import BUILTIN_FACTORIES
 
     rows = [tuple(line.split()[:2]) for line in cli("components").out.splitlines()[1:]]
     assert sorted(rows) == sorted(BUILTIN_FACTORIES)

@@ -13,10 +13,10 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.cli._completion import cluster
-from sextant.cli._completion.table import BY_CONNECTION_OPTION, BY_PARAMETER
-from sextant.cli.main import cli as root
-from sextant.cluster.layout import Layout
+from sextant._cluster.layout import Layout
+from sextant._tools.cli.completion import cluster
+from sextant._tools.cli.completion.table import BY_CONNECTION_OPTION, BY_PARAMETER
+from sextant._tools.cli.main import cli as root
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 

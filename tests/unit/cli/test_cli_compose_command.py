@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from sextant._compose.archives import unpack
-from sextant._compose.cluster.removal import anonymous_claims, named_claims
-from sextant._compose.definition import Choice, load_definition
-from sextant._compose.errors import RefusalError
-from sextant._compose.formatting import format_rows
-from sextant._compose.identity import find_record, new_name
-from sextant._docker.times import human_duration
-from sextant._project.records import Record
-from sextant.cli._compose.syntax import compose as group
-from sextant.cli.main import _command_line, cli
+from sextant._systems.containers.docker.times import human_duration
+from sextant._tools.cli.compose.syntax import compose as group
+from sextant._tools.cli.main import _command_line, cli
+from sextant._tools.compose.archives import unpack
+from sextant._tools.compose.cluster.removal import anonymous_claims, named_claims
+from sextant._tools.compose.definition import Choice, load_definition
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.formatting import format_rows
+from sextant._tools.compose.identity import find_record, new_name
+from sextant._tools.project.records import Record
 from tests.support.cli_runner import CliRunner
 from tests.support.peers import needs_peer, peer
 
@@ -43,7 +43,7 @@ def folder(tmp_path, monkeypatch):
         (folder / name).write_text(text)
     monkeypatch.chdir(folder)
     monkeypatch.setattr(
-        "sextant._project.deploying.target.start_cluster", lambda *_, **__: pytest.fail("it starts a cluster")
+        "sextant._tools.project.deploying.target.start_cluster", lambda *_, **__: pytest.fail("it starts a cluster")
     )
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "data"))
     for name in [name for name in os.environ if name.startswith(("COMPOSE_", "DOCKER_", "TAG"))]:
@@ -228,13 +228,13 @@ def test_ps_has_dockers_templates_and_durations():
 
 @pytest.mark.long
 def test_the_quick_verbs_load_none_of_devs_machinery():
-    modules = (f"sextant._compose.{name}" for name in ("commands.run", "workloads.backend", "workloads.run"))
+    modules = (f"sextant._tools.compose.{name}" for name in ("commands.run", "workloads.backend", "workloads.run"))
     script = f"import sys, {', '.join(modules)}; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
     assert {
-        "sextant._project.manifests.workloads",
-        "sextant._project.sources.project",
-        "sextant.cluster.images",
+        "sextant._tools.project.manifests.workloads",
+        "sextant._tools.project.sources.project",
+        "sextant._cluster.images",
     }.isdisjoint(loaded)
 
 

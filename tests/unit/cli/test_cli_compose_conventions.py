@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import click
 import pytest
 
-from sextant._compose.commands import listing
-from sextant._compose.formatting import publisher
-from sextant.cli._compose import parsing
-from sextant.cli._compose.syntax import compose as group
-from sextant.cli.main import cli
+from sextant._tools.cli.compose import parsing
+from sextant._tools.cli.compose.syntax import compose as group
+from sextant._tools.cli.main import cli
+from sextant._tools.compose.commands import listing
+from sextant._tools.compose.formatting import publisher
 from tests.support.cli_runner import CliRunner
 
 VERBS = [name for name, command in group.commands.items() if not command.hidden]

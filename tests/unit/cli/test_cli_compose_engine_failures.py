@@ -10,13 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._compose.convergence import handover
-from sextant._compose.engine import client
-from sextant._compose.engine.client import Engine, NoEngineError
-from sextant._compose.engine.project import Project
-from sextant._compose.settings import Settings
-from sextant._project.errors import DevError
-from sextant.cluster.layout import Layout
+from sextant._cluster.layout import Layout
+from sextant._tools.compose.convergence import handover
+from sextant._tools.compose.engine import client
+from sextant._tools.compose.engine.client import Engine, NoEngineError
+from sextant._tools.compose.engine.project import Project
+from sextant._tools.compose.settings import Settings
+from sextant._tools.project.errors import DevError
 
 CONTAINER = SimpleNamespace(id="c", path="/containers/c", name="shop-db-1", service="db")
 GONE = (404, {"message": "No such container: c"})

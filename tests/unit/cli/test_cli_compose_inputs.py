@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.cluster.session import REMOVED_BY, Session
-from sextant._compose.commands import pull
-from sextant._compose.definition import Choice, load_definition
-from sextant._compose.errors import RefusalError
-from sextant._compose.options import ServiceOptions
-from sextant._compose.workloads import run
-from sextant._project.errors import DevError
-from sextant.api._projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
-from sextant.cli.main import cli
+from sextant._shared.kube.kinds.projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
+from sextant._tools.cli.main import cli
+from sextant._tools.compose.cluster.session import REMOVED_BY, Session
+from sextant._tools.compose.commands import pull
+from sextant._tools.compose.definition import Choice, load_definition
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.options import ServiceOptions
+from sextant._tools.compose.workloads import run
+from sextant._tools.project.errors import DevError
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
 

@@ -3,10 +3,10 @@
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from sextant._compose import labels
-from sextant._compose.commands.removing import DownOptions, take_down
-from sextant._compose.containers.backend import ContainerBackend
-from sextant._compose.engine.project import Project
+from sextant._tools.compose import labels
+from sextant._tools.compose.commands.removing import DownOptions, take_down
+from sextant._tools.compose.containers.backend import ContainerBackend
+from sextant._tools.compose.engine.project import Project
 
 
 def summary(name, own_labels, state="exited", volume="other"):

@@ -11,23 +11,24 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._compose import labels
-from sextant._compose.engine.client import NoEngineError, Stream
-from sextant._compose.engine.lines import print_stream
-from sextant._compose.errors import RefusalError
-from sextant._compose.locating import _finds_engine
-from sextant._compose.output import Output
-from sextant._compose.printer import Printer
-from sextant.cluster.layout import Layout
-from sextant.foundation import yamlio
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.compose import labels
+from sextant._tools.compose.engine.client import NoEngineError, Stream
+from sextant._tools.compose.engine.lines import print_stream
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.locating import _finds_engine
+from sextant._tools.compose.output import Output
+from sextant._tools.compose.printer import Printer
 from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
 
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\n"
 SLOW_IMPORTS = (
     "asyncio", "ssl", "hashlib", "http.client", "logging", "msgspec", "tarfile", "subprocess", "traceback",
-    "sextant.wire", "sextant.client",
-    "sextant.cluster.settings", "sextant.dev._pipeline", "sextant._compose.workloads", "sextant._compose.cluster",
-    "sextant._compose.convergence",
+    "sextant._shared.wire", "sextant._shared.kube.client",
+    "sextant._cluster.settings", "sextant._tools.dev.pipeline",
+    "sextant._tools.compose.workloads", "sextant._tools.compose.cluster",
+    "sextant._tools.compose.convergence",
 )  # fmt: skip
 
 
@@ -102,9 +103,8 @@ def test_exec_tells_a_failed_start_from_a_failed_command(replies):
     ("line", "text"), [("ps", "shop-web-1"), ("logs", "web-1  | listening"), ("exec -i=false web x", "out\n")]
 )
 def test_the_everyday_verbs_import_nothing_slow(replies, line, text):
-    script = (
-        "import sys, sextant.cli.main as m\ntry: m.main(sys.argv[1:])\nfinally: print(*sys.modules, file=sys.stderr)"
-    )
+    script = "import sys, sextant._tools.cli.main as m\n"
+    script += "try: m.main(sys.argv[1:])\nfinally: print(*sys.modules, file=sys.stderr)"
     command = [sys.executable, "-c", script, "compose", *line.split()]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert text in result.stdout, result.stderr
@@ -139,7 +139,7 @@ def test_a_reply_that_is_cut_off_is_an_error():
 
 
 async def test_a_silent_engine_with_containers_is_not_taken_for_none(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant._docker.access._LISTEN_SECONDS", 0)
+    monkeypatch.setattr("sextant._systems.containers.docker.access._LISTEN_SECONDS", 0)
     session = SimpleNamespace(layout=Layout(tmp_path / "data"))
     assert not await _finds_engine(session, is_starting=True)
     (session.layout.runtime / "docker/containers/a").mkdir(parents=True)

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.cluster import removal
-from sextant._compose.link import volumes
-from sextant._compose.workloads import removing
-from sextant._project.records import Record
-from sextant.foundation.errors import SextantError
+from sextant._shared.foundation.errors import SextantError
+from sextant._tools.compose.cluster import removal
+from sextant._tools.compose.link import volumes
+from sextant._tools.compose.workloads import removing
+from sextant._tools.project.records import Record
 
 CLAIM = {"metadata": {"name": "shop-data"}, "spec": {"volumeName": "pvc-1"}}
 

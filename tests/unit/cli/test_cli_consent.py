@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.foundation import exit_codes
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation import exit_codes
 from tests.support.clusters import until
 from tests.support.terminals import answering, terminal_pair
 
@@ -27,13 +27,13 @@ def reach(*_, **__):
 
 
 DELETING_STEPS = {
-    "snapshot restore seeded": "sextant.cluster.supervision.orphans.stop_leftovers",
-    "snapshot delete seeded": "sextant.cluster.supervision.backups.done_as_root",
-    "image prune": "sextant.cluster.images.open_build_cache",
-    "node remove worker": "sextant.cluster.ha.node_removal.remove_worker",
-    "member remove cp2": "sextant.cluster.ha.removal.remove_control_plane",
-    "dev --delete --volumes": "sextant.cli.commands.dev._options",
-    "changes --purge": "sextant.cli.kubectl.session.run",
+    "snapshot restore seeded": "sextant._cluster.supervision.orphans.stop_leftovers",
+    "snapshot delete seeded": "sextant._cluster.supervision.backups.done_as_root",
+    "image prune": "sextant._cluster.images.open_build_cache",
+    "node remove worker": "sextant._cluster.ha.node_removal.remove_worker",
+    "member remove cp2": "sextant._cluster.ha.removal.remove_control_plane",
+    "dev --delete --volumes": "sextant._tools.cli.commands.dev._options",
+    "changes --purge": "sextant._tools.cli.kubectl.session.run",
 }
 
 
@@ -50,8 +50,8 @@ def layout(tmp_path, monkeypatch):
 @pytest.fixture(params=DELETING_STEPS)
 def command(request, layout, monkeypatch):
     del layout
-    monkeypatch.setattr("sextant.cli.commands.node.supervisor_pid", lambda _: 1)
-    monkeypatch.setattr("sextant.cluster.ha.member.load_member", lambda _: SimpleNamespace())
+    monkeypatch.setattr("sextant._tools.cli.commands.node.supervisor_pid", lambda _: 1)
+    monkeypatch.setattr("sextant._cluster.ha.member.load_member", lambda _: SimpleNamespace())
     monkeypatch.setattr(DELETING_STEPS[request.param], reach)
     return request.param.split()
 
@@ -88,7 +88,7 @@ def test_forget_needs_a_yes(cli, layout):
 
 @pytest.mark.usefixtures("layout")
 def test_a_guessed_subcommand_of_backup_is_no_archive(cli, monkeypatch):
-    monkeypatch.setattr("sextant.cluster.supervision.backups.require_stopped", reach)
+    monkeypatch.setattr("sextant._cluster.supervision.backups.require_stopped", reach)
     assert cli("backup", "list").code == exit_codes.USAGE
     with pytest.raises(ReachedError):
         cli("backup", "./list")
@@ -96,7 +96,7 @@ def test_a_guessed_subcommand_of_backup_is_no_archive(cli, monkeypatch):
 
 ASKING_UNDER_A_LOOP = """
 import asyncio
-from sextant.foundation._consent import require_consent
+from sextant._shared.foundation.consent import require_consent
 async def main():
     require_consent("Go on?", yes=False, subject="")
 asyncio.run(main())

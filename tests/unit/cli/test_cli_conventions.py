@@ -7,11 +7,11 @@ from pathlib import Path
 import click
 import pytest
 
-from sextant.cli._conventions.formats import FormatOption
-from sextant.cli._conventions.groups import SYNONYMS, Group
-from sextant.cli._conventions.spellings import RespelledOption, UnlistedOption
-from sextant.cli.main import GROUPS, KUBECTL_VERBS, cli
-from sextant.cli.registered import ProgramCommand
+from sextant._tools.cli.conventions.formats import FormatOption
+from sextant._tools.cli.conventions.groups import SYNONYMS, Group
+from sextant._tools.cli.conventions.spellings import RespelledOption, UnlistedOption
+from sextant._tools.cli.main import GROUPS, KUBECTL_VERBS, cli
+from sextant._tools.cli.registered import ProgramCommand
 
 PAGE = (Path(__file__).parents[3] / "docs/reference/command-conventions.md").read_text()
 
@@ -199,7 +199,7 @@ def test_image_load_takes_dockers_flag(cli, tmp_path, monkeypatch, words):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "a.tar").touch()
     requests = []
-    monkeypatch.setattr("sextant.cli.commands.image._call", lambda _, *request: requests.append(request) or {})
+    monkeypatch.setattr("sextant._tools.cli.commands.image._call", lambda _, *request: requests.append(request) or {})
     assert cli("image", "load", *words.split()).code == 0
     assert requests == [("ImportImage", {"path": str(tmp_path / "a.tar")})]
 

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from sextant.cli.kubectl.describe.generic import title
-from sextant.cli.kubectl.describe.text import align
+from sextant._tools.cli.kubectl.describe.generic import title
+from sextant._tools.cli.kubectl.describe.text import align
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import uuid
 
 import pytest
 
-from sextant.client.kubeconfig import load
-from sextant.dev._scaffold.files import create_operator_project
+from sextant._shared.kube.client.kubeconfig import load
+from sextant._tools.dev.scaffold.files import create_operator_project
 
 pytestmark = pytest.mark.slow
 

@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.docker_host import context_file
-from sextant._compose.errors import RefusalError
-from sextant._compose.link import containers, engine, real_client, starting, volumes
-from sextant._docker import access
-from sextant.cli._compose.link import docker
-from sextant.cli.main import cli
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.testing._containers import _docker_environment
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._systems.containers.docker import access
+from sextant._tools.cli.compose.link import docker
+from sextant._tools.cli.main import cli
+from sextant._tools.compose.docker_host import context_file
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.link import containers, engine, real_client, starting, volumes
+from sextant._tools.testkit.containers import _docker_environment
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture
 
@@ -123,7 +123,7 @@ async def test_of_two_volumes_with_one_name_none_is_removed(monkeypatch, capsys)
 )
 def test_docker_host_prints_no_address_that_does_not_answer(monkeypatch, tmp_path, joined, limit, message):
     save_settings(Layout(tmp_path / "data").create(), ClusterSettings(joined=joined))
-    monkeypatch.setattr("sextant._project.deploying.target.start_cluster", Mock())
+    monkeypatch.setattr("sextant._tools.project.deploying.target.start_cluster", Mock())
     monkeypatch.setattr(access, "_LISTEN_SECONDS", 0)
     monkeypatch.setattr(starting, "_SOCKET_PATH_BYTES", limit)
     result = CliRunner().invoke(cli, ["docker-host"])
@@ -170,8 +170,8 @@ def test_a_damaged_file_and_anothers_context_are_left_alone(docker_host, tmp_pat
 
 
 def test_docker_host_needs_linux(monkeypatch):
-    for module in ("main", "_linux_only"):
-        monkeypatch.setattr(f"sextant.cli.{module}.is_linux", lambda: False)
+    for module in ("main", "linux_only"):
+        monkeypatch.setattr(f"sextant._tools.cli.{module}.is_linux", lambda: False)
     assert "needs Linux" in CliRunner().invoke(cli, ["docker-host"]).stderr
 
 
@@ -181,7 +181,7 @@ def test_a_private_engine_refuses_the_flags_of_simulation():
 
 
 def test_no_variable_leads_a_test_to_another_engine(monkeypatch, tmp_path):
-    monkeypatch.setattr("sextant.testing._containers.report_warning", warn := Mock())
+    monkeypatch.setattr("sextant._tools.testkit.containers.report_warning", warn := Mock())
     (tmp_path / ".testcontainers.properties").write_text("tc.host = other\n")
     others = dict.fromkeys(["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CERT_PATH", "TC_HOST"], "other")
     kept = {"HOME": str(tmp_path), "DOCKER_CONFIG": "logins", "TESTCONTAINERS_RYUK_DISABLED": "false"}

@@ -5,14 +5,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.cluster.anonymous import DISPOSABLE
-from sextant._compose.errors import RefusalError
-from sextant._compose.link import containers, selecting, system, volumes
-from sextant._project.records import Record
-from sextant._project.workloads.volumes import claimed_volume
-from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, State
-from sextant.cli._compose.link import docker
-from sextant.foundation.programs import find_program
+from sextant._shared.foundation.programs import find_program
+from sextant._shared.kube.kinds.projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, State
+from sextant._tools.cli.compose.link import docker
+from sextant._tools.compose.cluster.anonymous import DISPOSABLE
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.link import containers, selecting, system, volumes
+from sextant._tools.project.records import Record
+from sextant._tools.project.workloads.volumes import claimed_volume
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture
 
@@ -59,7 +59,7 @@ async def test_image_prune_keeps_what_is_needed_or_cannot_be_built(monkeypatch, 
     built = "sextant.local/compose/a:latest"
     images = {"dangling": [], "unused": [built], "created": [built, "sextant.local/web:1"], "loaded": ["postgres:17"]}
     prune = AsyncMock(side_effect=lambda is_unwanted: [name for name, tags in images.items() if is_unwanted(tags)])
-    monkeypatch.setattr("sextant.cluster.images.NodeImageStore", lambda _: Mock(prune=prune))
+    monkeypatch.setattr("sextant._cluster.images.NodeImageStore", lambda _: Mock(prune=prune))
     session = AsyncMock(is_cluster_running=lambda: True, output=Mock())
     session.client.list.return_value = {"items": [{"spec": {"containers": [{"image": "sextant.local/web:1"}]}}]}
     await system.prune_images(session, system.PruneOptions(all=is_all, force=True))
@@ -80,8 +80,8 @@ async def test_rm_takes_no_running_container_and_no_other_replica(monkeypatch, s
         containers, "open_container", AsyncMock(return_value=Mock(is_one_off=False, replica=Mock(state=state)))
     )
     monkeypatch.setattr(volumes, "release_anonymous", AsyncMock())
-    monkeypatch.setattr("sextant._compose.workloads.removing.Removal", lambda *_: AsyncMock(has_left_files=False))
-    monkeypatch.setattr("sextant._compose.cluster.removal.Remover.delete_workload", removal := AsyncMock())
+    monkeypatch.setattr("sextant._tools.compose.workloads.removing.Removal", lambda *_: AsyncMock(has_left_files=False))
+    monkeypatch.setattr("sextant._tools.compose.cluster.removal.Remover.delete_workload", removal := AsyncMock())
     session = AsyncMock(place=("shop", "default"))
     session.services.return_value = [
         Mock(workload={"kind": "Deployment", "metadata": {}, "spec": {"replicas": replicas}})
@@ -93,7 +93,7 @@ async def test_rm_takes_no_running_container_and_no_other_replica(monkeypatch, s
 def test_the_search_for_docker_passes_over_the_link(tmp_path, monkeypatch):
     (tmp_path / "sextant").touch(0o755)
     (tmp_path / "docker").symlink_to("sextant")
-    monkeypatch.setattr("sextant.foundation.programs.search_path", lambda: f"{tmp_path}:{tmp_path}/shop")
+    monkeypatch.setattr("sextant._shared.foundation.programs.search_path", lambda: f"{tmp_path}:{tmp_path}/shop")
     assert find_program("docker") == ""
     (tmp_path / "shop/docker").symlink_to(sys.executable)
     assert find_program("docker") == f"{tmp_path}/shop/docker"

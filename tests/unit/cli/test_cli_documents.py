@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._doctor.findings import Finding
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.foundation import yamlio
+from sextant._cluster.doctor.findings import Finding
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation.formats import yamlio
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="most of these commands need Linux")
 
@@ -52,9 +52,9 @@ def test_status_of_an_absent_and_a_stopped_cluster(document, layout):
 
 def test_status_of_a_running_cluster_has_its_notes_and_warnings(document, layout, monkeypatch):
     save_settings(layout.create(), ClusterSettings(node=False, disabled=("flows",)))
-    monkeypatch.setattr("sextant.cli.commands.status.supervisor_pid", lambda _: 1)
-    monkeypatch.setattr("sextant.cli.commands.status._readiness", lambda _: ("", ""))
-    monkeypatch.setattr("sextant.cli.commands.status._warn_of_objects", lambda *_: None)
+    monkeypatch.setattr("sextant._tools.cli.commands.status.supervisor_pid", lambda _: 1)
+    monkeypatch.setattr("sextant._tools.cli.commands.status._readiness", lambda _: ("", ""))
+    monkeypatch.setattr("sextant._tools.cli.commands.status._warn_of_objects", lambda *_: None)
     code, found = document("status")
     assert (code, found["ready"], found["state"], found["notes"]) == (0, True, "running", ["disabled: flows"])
     assert found["parts"] == [{"name": "supervisor", "pid": 1, "state": "running", "restarts": 0, "reason": ""}]
@@ -64,8 +64,8 @@ def test_status_of_a_running_cluster_has_its_notes_and_warnings(document, layout
 @pytest.mark.parametrize(("is_optional", "code"), [(True, 0), (False, 3)])
 def test_doctor(document, monkeypatch, is_optional, code):
     lack = Finding("runc", False, "none", "install it", is_optional)
-    monkeypatch.setattr("sextant.cli.commands.doctor.look", lambda: [lack])
-    monkeypatch.setattr("sextant.cluster._doctor.cluster.check_cluster", lambda _: [])
+    monkeypatch.setattr("sextant._tools.cli.commands.doctor.look", lambda: [lack])
+    monkeypatch.setattr("sextant._cluster.doctor.cluster.check_cluster", lambda _: [])
     item = {"name": "runc", "ok": False, "optional": is_optional, "value": "none", "remedy": "install it"}
     assert document("doctor") == (code, {"ok": is_optional, "items": [item]})
 
@@ -83,14 +83,14 @@ def test_snapshots_none_and_one_that_cannot_be_read(document, layout):
 
 def test_images(document, monkeypatch):
     listed = {"images": [{"id": "sha256:ab", "repoTags": ["app:1"], "size": "1500000"}]}
-    monkeypatch.setattr("sextant.cli.commands.image._call", lambda *_: listed)
+    monkeypatch.setattr("sextant._tools.cli.commands.image._call", lambda *_: listed)
     item = {"id": "sha256:ab", "repoTags": ["app:1"], "repoDigests": [], "sizeBytes": 1500000}
     assert document("image ls") == (0, {"items": [item]})
 
 
 def test_members_without_a_quorum(document, monkeypatch):
-    from sextant.cluster.ha import report
-    from sextant.cluster.ha.membership import Peer
+    from sextant._cluster.ha import report
+    from sextant._cluster.ha.membership import Peer
 
     async def survey(_):
         return report.Report([(Peer(0, "cp1", "192.0.2.1", is_learner=False), None)])
@@ -102,19 +102,19 @@ def test_members_without_a_quorum(document, monkeypatch):
 
 
 def test_alerts_that_were_not_delivered(document, monkeypatch):
-    from sextant.cluster.alertmanager.delivery import Delivery
+    from sextant._cluster.alertmanager.delivery import Delivery
 
     async def send(*_):
         return [Delivery("email", destinations=1, accepted=0, failed=1, reason="refused")]
 
-    monkeypatch.setattr("sextant.cli.commands.alerts._require_alertmanager", lambda _: None)
-    monkeypatch.setattr("sextant.cli.commands.alerts._send", send)
+    monkeypatch.setattr("sextant._tools.cli.commands.alerts._require_alertmanager", lambda _: None)
+    monkeypatch.setattr("sextant._tools.cli.commands.alerts._send", send)
     item = {"integration": "email", "delivered": False, "message": "not delivered: refused"}
     assert document("alerts test") == (1, {"items": [item]})
 
 
 def test_an_empty_registry(document, tmp_path):
-    from sextant.images.registry.audit import FILE_NAME, GENESIS
+    from sextant._shared.images.registry.audit import FILE_NAME, GENESIS
 
     (tmp_path / FILE_NAME).touch()
     assert document("registry audit", tmp_path) == (0, {"records": 0, "head": GENESIS})

@@ -5,16 +5,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.addons.pipelines.logs import LogFollower
-from sextant.addons.pipelines.model.kinds import PIPELINERUNS
-from sextant.cli.errors import report
-from sextant.cli.kubectl.server_warnings import WarningTransport
-from sextant.client.kubeconfig import load
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.foundation import yamlio
-from sextant.foundation.errors import SextantError
-from sextant.wire.http.messages import Headers
+from sextant._cluster.addons.pipelines.logs import LogFollower
+from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client.kubeconfig import load
+from sextant._shared.wire.http.messages import Headers
+from sextant._tools.cli.errors import report
+from sextant._tools.cli.kubectl.server_warnings import WarningTransport
 
 pytestmark = pytest.mark.slow
 
@@ -96,8 +96,8 @@ def test_dev_shows_them_escaped(cluster, kube, manifest, tmp_path):
 
 def test_status_shows_a_nodes_messages_escaped(cli, tmp_path, monkeypatch):
     save_settings(Layout(tmp_path).create(), ClusterSettings(node=False))
-    monkeypatch.setattr("sextant.cli.commands.status.supervisor_pid", lambda _: 1)
-    monkeypatch.setattr("sextant.cli.commands.status._readiness", lambda _: (TEXT, TEXT))
+    monkeypatch.setattr("sextant._tools.cli.commands.status.supervisor_pid", lambda _: 1)
+    monkeypatch.setattr("sextant._tools.cli.commands.status._readiness", lambda _: (TEXT, TEXT))
     assert cli("status", "--data-dir", tmp_path).out == f"not ready: {ESCAPED}\n{ESCAPED}\n"
 
 

@@ -9,12 +9,12 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from sextant.cli import etcd_flags
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.store.disk.wal import Durability
-from sextant.store.factory import create_server
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.disk.wal import Durability
+from sextant._systems.etcd.factory import create_server
+from sextant._tools.cli import etcd_flags
+from sextant._tools.testkit.ports import free_port
 
 
 def config(*flags, **environment):

@@ -4,17 +4,17 @@ from contextlib import suppress
 
 import pytest
 
-from sextant.cli.kubectl import port_forward
-from sextant.cli.kubectl.port_forward import ForwardError, exchange
-from sextant.cli.kubectl.session import Session
-from sextant.client.discovery import Discovery
-from sextant.client.port_forward import PROTOCOL
-from sextant.client.rest import RestClient
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import WebSocketResponse
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.port_forward import PROTOCOL
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import WebSocketResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.cli.kubectl import port_forward
+from sextant._tools.cli.kubectl.port_forward import ForwardError, exchange
+from sextant._tools.cli.kubectl.session import Session
 
 POD = {"metadata": {"name": "p", "namespace": "default"}}
 

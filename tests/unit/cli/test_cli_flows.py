@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock
 import click
 import pytest
 
-from sextant._project.records import Record
-from sextant.cli.kubectl import _flows, _other_projects, _why_targets
-from sextant.cli.kubectl.session import Session
+from sextant._tools.cli.kubectl import flows, other_projects, why_targets
+from sextant._tools.cli.kubectl.session import Session
+from sextant._tools.project.records import Record
 
 
 @pytest.mark.parametrize(
@@ -25,11 +25,11 @@ async def test_a_projects_folder_implies_its_namespace(tmp_path, monkeypatch, fo
     (tmp_path / "shop/src").mkdir(parents=True)
     monkeypatch.chdir(tmp_path / folder)
     record = Record("shop", "dev-shop", str(tmp_path / "shop"))
-    monkeypatch.setattr(_other_projects, "list_records", AsyncMock(return_value=[record]))
-    monkeypatch.setattr(_why_targets, "list_services", AsyncMock(return_value=["web"] * is_deployed))
-    monkeypatch.setattr(_flows, "read_flows", read := AsyncMock(return_value=None))
+    monkeypatch.setattr(other_projects, "list_records", AsyncMock(return_value=[record]))
+    monkeypatch.setattr(why_targets, "list_services", AsyncMock(return_value=["web"] * is_deployed))
+    monkeypatch.setattr(flows, "read_flows", read := AsyncMock(return_value=None))
     client = AsyncMock(list=AsyncMock(return_value={"items": []}))
     session = Session(client, None, "default", is_namespace_given=flag == "-n")
     with pytest.raises(click.ClickException, match="records no flows"):
-        await _flows.print_flows(session, name="", all_namespaces=flag == "-A", failing=False, output="text")
+        await flows.print_flows(session, name="", all_namespaces=flag == "-A", failing=False, output="text")
     read.assert_awaited_once_with(client, expected)

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from sextant.cli._fork_server import client, commands, fitness, protocol
-from sextant.cluster.layout import Layout, default_data_dir
+from sextant._cluster.layout import Layout, default_data_dir
+from sextant._tools.cli.fork_server import client, commands, fitness, protocol
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_a_variable_that_an_import_has_read_must_be_the_same():
 @pytest.mark.slow
 def test_the_client_imports_no_slow_module():
     script = (
-        "import sys; before = set(sys.modules); import sextant.cli._fork_server.client;"
+        "import sys; before = set(sys.modules); import sextant._tools.cli.fork_server.client;"
         "print(*sorted({'typing', 'functools', 'collections', 'enum', 're', 'socket'} & (set(sys.modules) - before)))"
     )
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, check=True).stdout == b"\n"

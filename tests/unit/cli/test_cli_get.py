@@ -3,8 +3,8 @@ import re
 
 import pytest
 
-from sextant.cli.kubectl.printing.sorting import sort_key
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.cli.kubectl.printing.sorting import sort_key
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from sextant.cli.commands.get import _raw
-from sextant.cli.kubectl.get import GetOptions, Getter
+from sextant._tools.cli.commands.get import _raw
+from sextant._tools.cli.kubectl.get import GetOptions, Getter
 
 
 async def test_a_raw_response_keeps_its_bytes(capsysbinary):

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="most of these commands need Linux")
 

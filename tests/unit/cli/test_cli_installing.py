@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.cluster.supervision import apt, preflight
+from sextant._cluster.supervision import apt, preflight
+from sextant._shared.kube.client import kubeconfig
 from tests.support.terminals import answering
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="these commands need Linux")]
@@ -30,8 +30,10 @@ def bare_debian(tmp_path, monkeypatch):
     monkeypatch.setattr(preflight, "find_program", lambda _name: "")
     monkeypatch.setattr(preflight, "_installable", lambda wanted: list(wanted.values()))
     monkeypatch.setattr(apt, "install", install)
-    monkeypatch.setattr("sextant._project.deploying.target.start_cluster", lambda _layout: pytest.fail("it went on"))
-    monkeypatch.setattr("sextant._compose.link.starting._SOCKET_PATH_BYTES", 999)
+    monkeypatch.setattr(
+        "sextant._tools.project.deploying.target.start_cluster", lambda _layout: pytest.fail("it went on")
+    )
+    monkeypatch.setattr("sextant._tools.compose.link.starting._SOCKET_PATH_BYTES", 999)
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "data"))
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/compose.yaml").write_text("services: {web: {image: app}}")
@@ -57,7 +59,7 @@ def test_a_person_is_asked(cli, command):
 
 
 def test_a_builder_is_not_installed_unasked(cluster, kube, tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant._project.pipeline.release_builder.find_builder", AsyncMock(return_value=None))
+    monkeypatch.setattr("sextant._tools.project.pipeline.release_builder.find_builder", AsyncMock(return_value=None))
     (tmp_path / "shop/compose.yaml").unlink()
     (tmp_path / "shop/Dockerfile").write_text("FROM scratch\nEXPOSE 80\n")
     context = kubeconfig.load([cluster.kubeconfig]).current_context

@@ -8,12 +8,12 @@ from io import BytesIO
 
 import pytest
 
-from sextant.client.kubeconfig import load_file
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cluster.supervision import backups
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.runtime.system import mounts
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
+from sextant._cluster.supervision import backups
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._systems.containers.runtime.system import mounts
 
 
 @pytest.fixture
@@ -184,7 +184,7 @@ def half(cli, layout, tmp_path, monkeypatch):
 def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkeypatch, command):
     monkeypatch.chdir(tmp_path)
     for start in ("supervision.startup.supervise", "serve.serve"):
-        monkeypatch.setattr(f"sextant.cluster.{start}", lambda *_arguments, **_options: 0)
+        monkeypatch.setattr(f"sextant._cluster.{start}", lambda *_arguments, **_options: 0)
     result = cli(*command.split(), "--data-dir", half.root)
     assert (result.code, f"a restore into {half.root} has not finished" in result.err) == (1, True)
 

@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cli.commands.mesh import mesh
-from sextant.cli.kubectl import pods, port_forward, session
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.cli.commands.mesh import mesh
+from sextant._tools.cli.kubectl import pods, port_forward, session
 from tests.support.cli_runner import CliRunner
 
 
@@ -50,6 +50,8 @@ def test_proxy_config_asks_for_a_pod_of_the_named_object(monkeypatch, proxy, nam
     asked = []
     monkeypatch.setattr(session, "run", lambda connection, ask: asyncio.run(ask(connection)))
     monkeypatch.setattr(pods, "named_pods", named_pods)
-    monkeypatch.setattr("sextant.cli.commands.mesh._ask", lambda *given: asked.append(given[2]) or {"routes": []})
+    monkeypatch.setattr(
+        "sextant._tools.cli.commands.mesh._ask", lambda *given: asked.append(given[2]) or {"routes": []}
+    )
     assert CliRunner().invoke(mesh, ["proxy-config", "routes", proxy, "-n", "default"]).exit_code == 0
     assert [question["proxyID"] for question in asked] == [f"web-1-a.{namespace}"]

@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.client.kubeconfig import load_file, write
-from sextant.cluster._shutdown import stop_supervisor
-from sextant.cluster.kubeconfig_merge import merge_cluster
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, supervisor_pid
-from sextant.cluster.wiring import identity
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
+from sextant._cluster.kubeconfig_merge import merge_cluster
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, supervisor_pid
+from sextant._cluster.shutdown import stop_supervisor
+from sextant._cluster.wiring import identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.kube.client.kubeconfig import load_file, write
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
 
 
 def test_who_asks_for_the_supervisor_is_not_taken_for_it(tmp_path):
@@ -33,7 +33,7 @@ def test_who_asks_for_the_supervisor_is_not_taken_for_it(tmp_path):
 
 def test_a_shared_lock_that_stays_is_not_waited_for_forever(tmp_path, monkeypatch):
     pauses = iter(range(10_000))
-    monkeypatch.setattr("sextant.cluster.settings.select", SimpleNamespace(select=lambda *_: next(pauses)))
+    monkeypatch.setattr("sextant._cluster.settings.select", SimpleNamespace(select=lambda *_: next(pauses)))
     with (tmp_path / "lock").open("w") as other:
         fcntl.flock(other, fcntl.LOCK_SH)
         with pytest.raises(SextantError, match=r"has held a shared lock on .*/lock for 10 s"):

@@ -8,12 +8,12 @@ import sys
 import click
 import pytest
 
-from sextant.cli.commands import down
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings, save_settings
-from sextant.cluster.supervision import node_resources, preflight, startup
-from sextant.cluster.supervision.ports import PortInUseError
-from sextant.node.net import routes
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import POD_BRIDGE, ClusterSettings, load_settings, save_settings
+from sextant._cluster.supervision import node_resources, preflight, startup
+from sextant._cluster.supervision.ports import PortInUseError
+from sextant._systems.kubernetes.node.net import routes
+from sextant._tools.cli.commands import down
 
 SETTINGS = ClusterSettings(node_name="n")
 
@@ -41,7 +41,7 @@ def first(tmp_path, monkeypatch):
 def torn_down(monkeypatch):
     """The clusters whose containers and network ``down`` removes; this machine's own network is left alone."""
     layouts: list[Layout] = []
-    monkeypatch.setattr("sextant.cluster._shutdown.stop_containers", layouts.append)
+    monkeypatch.setattr("sextant._cluster.shutdown.stop_containers", layouts.append)
     return layouts
 
 
@@ -98,7 +98,7 @@ def test_down_removes_only_the_bridge_that_an_earlier_start_left(cli, layout, fi
 def test_down_ends_the_namespaces_of_an_earlier_rootless_start(cli, layout, monkeypatch):
     save_settings(layout, ClusterSettings(node=False))
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    monkeypatch.setattr("sextant.cluster.rootless.node.stop_node", (stopped := []).append)
+    monkeypatch.setattr("sextant._cluster.rootless.node.stop_node", (stopped := []).append)
     assert down.down.callback(layout.root) == 0
     assert stopped == [layout]
 

@@ -8,18 +8,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cli import _linux_only
-from sextant.cli.commands import console, doctor
-from sextant.cli.main import COMMANDS, cli
-from sextant.client._stdio.channels import read_input
-from sextant.foundation._platform.files import is_private
+from sextant._shared.foundation.platform.files import is_private
+from sextant._shared.kube.client.stdio.channels import read_input
+from sextant._tools.cli import linux_only
+from sextant._tools.cli.commands import console, doctor
+from sextant._tools.cli.main import COMMANDS, cli
 from tests.support.cli_runner import CliRunner
 
 
 @pytest.fixture(params=[("darwin", "Lima"), ("win32", "WSL 2")], ids=["macos", "windows"])
 def way(request, monkeypatch):
     platform, way = request.param
-    for module in (_linux_only, console):
+    for module in (linux_only, console):
         monkeypatch.setattr(module, "sys", SimpleNamespace(platform=platform))
     return way
 
@@ -39,8 +39,8 @@ if os.name != "nt":  # which cannot import them
 
 
 def test_the_portable_commands_load(way):
-    assert COMMANDS.keys() >= _linux_only.PORTABLE_VERBS
-    for verb in _linux_only.PORTABLE_VERBS:
+    assert COMMANDS.keys() >= linux_only.PORTABLE_VERBS
+    for verb in linux_only.PORTABLE_VERBS:
         assert CliRunner().invoke(cli, [verb, "--help"]).exit_code == 0
 
 

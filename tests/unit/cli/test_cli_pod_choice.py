@@ -2,7 +2,7 @@
 
 from unittest.mock import AsyncMock
 
-from sextant.cli.kubectl.pods import pods_of
+from sextant._tools.cli.kubectl.pods import pods_of
 
 
 async def test_a_pod_that_is_being_deleted_comes_after_its_successor():

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.commands import test as command
-from sextant.cluster._ephemeral import cluster
-from sextant.cluster.layout import Layout
-from sextant.foundation._reporting import CommandError
-from sextant.testing._containers import _copy_logs, image_cache
-from sextant.testing.control_client import REAL_CLUSTER_MARK, ControlError, send
-from sextant.testing.environment import CONTROL_VARIABLE
+from sextant._cluster.ephemeral import cluster
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.reporting import CommandError
+from sextant._tools.cli.commands import test as command
+from sextant._tools.testkit.containers import _copy_logs, image_cache
+from sextant._tools.testkit.control_client import REAL_CLUSTER_MARK, ControlError, send
+from sextant._tools.testkit.environment import CONTROL_VARIABLE
 from tests.support.cli_runner import CliRunner
 
 

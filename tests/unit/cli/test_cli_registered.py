@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.registered import system_command
-from sextant.foundation.registry import Factory
+from sextant._shared.foundation.registry import Factory
+from sextant._tools.cli.registered import system_command
 
 pytestmark = pytest.mark.slow
 
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
-from sextant.foundation.registry import Factory
+from sextant._shared.foundation.registry import Factory
 
 
 class Listen(msgspec.Struct, frozen=True):

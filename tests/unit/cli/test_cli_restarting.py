@@ -4,13 +4,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from sextant.cli.commands.up import up
-from sextant.cluster import outbound
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
-from sextant.cluster.supervision import startup
-from sextant.cluster.supervision.running_code import declare_code
-from sextant.cluster.upgrade import _restart, standby_dns
+from sextant._cluster import outbound
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, save_settings
+from sextant._cluster.supervision import startup
+from sextant._cluster.supervision.running_code import declare_code
+from sextant._cluster.upgrade import restart, standby_dns
+from sextant._tools.cli.commands.up import up
 from tests.support.cli_runner import CliRunner
 
 pytestmark = pytest.mark.slow
@@ -41,7 +41,7 @@ def layout(tmp_path, monkeypatch):
 )
 def test_flags_that_left_a_running_cluster_alone_still_do(layout, monkeypatch, flags, restarts):
     start = MagicMock(return_value=True)
-    monkeypatch.setattr(_restart, "_start_with", start)
+    monkeypatch.setattr(restart, "_start_with", start)
     result = CliRunner().invoke(up, [*flags.split(), "--data-dir", str(layout.root)])
     assert (result.exit_code, start.called) == (0, restarts), result.output
     assert ("keeps its settings: add --restart" in result.output) != restarts
@@ -56,9 +56,9 @@ def test_a_failed_restart_takes_back_the_variables_that_it_saved(layout, monkeyp
         tried.append(outbound.load(layout).get(name))
         return tried[-1] == before
 
-    monkeypatch.setattr(_restart, "_start_with", start)
+    monkeypatch.setattr(restart, "_start_with", start)
     monkeypatch.setenv(name, before or "")
     outbound.save(layout)
     monkeypatch.setenv(name, "5s")
-    assert _restart.restart_systems(layout, RUNNING, RUNNING) == 1
+    assert restart.restart_systems(layout, RUNNING, RUNNING) == 1
     assert tried == ["5s", before]

@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.rootless import node, support
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.foundation.errors import SextantError
-from sextant.foundation.privileges import is_in_user_namespace
+from sextant._cluster.layout import Layout
+from sextant._cluster.rootless import node, support
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def test_a_range_counts_by_name_and_by_number_and_the_largest_is_taken(tables):
 
 @pytest.mark.skipif(not support.can_make_namespaces(), reason="user namespaces are switched off")
 def test_a_user_namespace_is_noticed():
-    question = "from sextant.foundation.privileges import is_in_user_namespace as ask; print(ask())"
+    question = "from sextant._shared.foundation.linux.privileges import is_in_user_namespace as ask; print(ask())"
     command = ["unshare", "--user", "--map-root-user", sys.executable, "-c", question]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "True\n"
 
@@ -61,7 +61,7 @@ def test_the_listeners_use_the_kubeconfig_of_the_node(cli, tmp_path, monkeypatch
         "{current-context: c, contexts: [{name: c, context: {cluster: c}}],"
         " clusters: [{name: c, cluster: {server: 'https://other.invalid'}}]}"
     )
-    monkeypatch.setattr("sextant.cli.commands.run.os", SimpleNamespace(geteuid=lambda: 1000))
+    monkeypatch.setattr("sextant._tools.cli.commands.run.os", SimpleNamespace(geteuid=lambda: 1000))
     monkeypatch.setattr(node, "ensure_keeper", lambda layout: 0)
     monkeypatch.setattr(node, "sockets_inside", lambda keeper: Mock())
     monkeypatch.setattr(node, "_listeners", listeners)

@@ -14,28 +14,29 @@ from unittest.mock import AsyncMock
 import click
 import pytest
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.commands.doctor import Finding, doctor
-from sextant.cli.commands.run import run
-from sextant.cli.commands.up import settings_for, up
-from sextant.client.kubeconfig import load_file
-from sextant.cluster import invocation, serve
-from sextant.cluster.layout import Layout
-from sextant.cluster.sdnotify import Notifier
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
-from sextant.cluster.supervision import preflight, waiting
-from sextant.cluster.supervision.ports import PortInUseError, require_free
-from sextant.cluster.supervision.process_status import Phase, ProcessState, save_states
-from sextant.cluster.supervision.readiness import NeverReadyError
-from sextant.cluster.supervision.startup import parts_of
-from sextant.cluster.supervision.supervisor import ProcessSpec
-from sextant.cluster.systems import System, chosen, systems
-from sextant.cluster.wiring import identity
-from sextant.foundation import extras, yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.files import write_atomic
-from sextant.testing.ports import free_port
+from sextant._cluster import invocation, serve
+from sextant._cluster.layout import Layout
+from sextant._cluster.sdnotify import Notifier
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
+from sextant._cluster.supervision import preflight, waiting
+from sextant._cluster.supervision.ports import PortInUseError, require_free
+from sextant._cluster.supervision.process_status import Phase, ProcessState, save_states
+from sextant._cluster.supervision.readiness import NeverReadyError
+from sextant._cluster.supervision.startup import parts_of
+from sextant._cluster.supervision.supervisor import ProcessSpec
+from sextant._cluster.systems import System, chosen, systems
+from sextant._cluster.wiring import identity
+from sextant._shared.foundation import extras
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files.atomic import write_atomic
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.commands.doctor import Finding, doctor
+from sextant._tools.cli.commands.run import run
+from sextant._tools.cli.commands.up import settings_for, up
+from sextant._tools.testkit.ports import free_port
 from tests.support.cli_runner import CliRunner
 
 NOTHING = {
@@ -104,7 +105,7 @@ def test_a_faulty_file_of_the_api_server_is_told_before_the_start(tmp_path, name
 def test_without_root_the_collector_answers_pods_and_the_users_reverse_proxy(tmp_path, monkeypatch):
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setenv("SEXTANT_ALLOWED_HOSTS", "proxy.example")
-    monkeypatch.setattr("sextant.cluster.supervision.startup.chosen", lambda _: [System("telemetry", "")])
+    monkeypatch.setattr("sextant._cluster.supervision.startup.chosen", lambda _: [System("telemetry", "")])
     (collector,) = parts_of(Layout(tmp_path), ClusterSettings())
     hosts = collector.environment["SEXTANT_ALLOWED_HOSTS"].split(",")
     assert {"otel-collector.kube-system", "proxy.example"} <= set(hosts)
@@ -160,7 +161,7 @@ def test_the_doctors_exit_code_says_that_something_is_missing(monkeypatch):
 
 def test_the_doctor_names_what_containers_can_do_without_and_ends_well(monkeypatch):
     lack = Finding("other networks", False, "slirp4netns", "apt-get install slirp4netns", is_optional=True)
-    monkeypatch.setattr("sextant.cli.commands.doctor.look", lambda: [lack])
+    monkeypatch.setattr("sextant._tools.cli.commands.doctor.look", lambda: [lack])
     result = CliRunner().invoke(doctor)
     assert result.exit_code == 0
     assert "apt-get install slirp4netns" in result.output
@@ -177,8 +178,8 @@ def test_a_flag_without_effect_is_warned_of(flags, warning, tmp_path, monkeypatc
     def stop(settings):
         raise click.Abort
 
-    monkeypatch.setattr("sextant.cluster.ha.options.with_managed_etcd", lambda layout, wanted, store: wanted)
-    monkeypatch.setattr("sextant.cluster.supervision.etcd_preflight.require_etcd_ports", lambda settings: None)
+    monkeypatch.setattr("sextant._cluster.ha.options.with_managed_etcd", lambda layout, wanted, store: wanted)
+    monkeypatch.setattr("sextant._cluster.supervision.etcd_preflight.require_etcd_ports", lambda settings: None)
     monkeypatch.setattr(preflight, "require_extras", stop)
     assert warning in CliRunner().invoke(up, [*flags, "--data-dir", str(tmp_path)]).output
     assert "warning" not in CliRunner().invoke(up, [*flags[:-2], "--data-dir", str(tmp_path)]).output
@@ -298,9 +299,9 @@ while True:
     try:
         waiting = f"""
 import sys
-from sextant.cluster.settings import load_settings
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.waiting import wait_for_cluster
+from sextant._cluster.settings import load_settings
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.waiting import wait_for_cluster
 from pathlib import Path
 from unittest.mock import AsyncMock
 layout = Layout(Path({str(tmp_path)!r}))

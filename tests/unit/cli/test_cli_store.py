@@ -9,20 +9,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant import __version__
-from sextant.cli.commands.store import check
-from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.endpoints import size_text
-from sextant.cli.commands.store.errors import CommandError, telling
-from sextant.cli.commands.store.keys import range_request
-from sextant.cli.commands.store.mirror import Mirror
-from sextant.cli.commands.store.quoting import quote, unquote, words_of
-from sextant.cli.commands.store.settings import Settings
-from sextant.cli.commands.store.txn import comparison, operation
-from sextant.cli.commands.store.watch import InteractiveWatches
-from sextant.cli.main import main
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import (
     Compare,
     CompareResult,
     CompareTarget,
@@ -34,10 +23,21 @@ from sextant.store.engine import (
     SortTarget,
     TxnRequest,
 )
-from sextant.store.errors import Code, Reason, RefusedError
-from sextant.store.etcd_client.errors import UnavailableError
-from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.store.factory import StoreServerConfig, create_server
+from sextant._systems.etcd.errors import Code, Reason, RefusedError
+from sextant._systems.etcd.etcd_client.errors import UnavailableError
+from sextant._systems.etcd.etcd_proto.messages import SCHEMA
+from sextant._systems.etcd.factory import StoreServerConfig, create_server
+from sextant._tools.cli.commands.store import check
+from sextant._tools.cli.commands.store.client import Client
+from sextant._tools.cli.commands.store.endpoints import size_text
+from sextant._tools.cli.commands.store.errors import CommandError, telling
+from sextant._tools.cli.commands.store.keys import range_request
+from sextant._tools.cli.commands.store.mirror import Mirror
+from sextant._tools.cli.commands.store.quoting import quote, unquote, words_of
+from sextant._tools.cli.commands.store.settings import Settings
+from sextant._tools.cli.commands.store.txn import comparison, operation
+from sextant._tools.cli.commands.store.watch import InteractiveWatches
+from sextant._tools.cli.main import main
 
 pytestmark = pytest.mark.slow
 

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from sextant.store.local import FileLog
-from sextant.store.log import PUT, TOMBSTONE, LogBatch, Row
-from sextant.store.migration_marker import mark_migrated
-from sextant.store.mvcc import row_id
+from sextant._systems.etcd.local import FileLog
+from sextant._systems.etcd.log import PUT, TOMBSTONE, LogBatch, Row
+from sextant._systems.etcd.migration_marker import mark_migrated
+from sextant._systems.etcd.mvcc import row_id
 
 
 @pytest.fixture

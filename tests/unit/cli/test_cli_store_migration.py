@@ -6,19 +6,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.commands.store.locations import engine_of
-from sextant.cluster.snapshots.revisions import read_store
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store import migration
-from sextant.store._auth_migration import migrate_with_users
-from sextant.store.auth.access import DOCUMENT
-from sextant.store.auth.directory import UsersAndRoles, is_password
-from sextant.store.engine import PutRequest, TxnRequest
-from sextant.store.factory import StoreServerConfig, create_server
-from sextant.store.local import FileLog
-from sextant.testing.ports import free_port
+from sextant._cluster.snapshots.revisions import read_store
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd import migration
+from sextant._systems.etcd.auth.access import DOCUMENT
+from sextant._systems.etcd.auth.directory import UsersAndRoles, is_password
+from sextant._systems.etcd.auth_migration import migrate_with_users
+from sextant._systems.etcd.engine import PutRequest, TxnRequest
+from sextant._systems.etcd.factory import StoreServerConfig, create_server
+from sextant._systems.etcd.local import FileLog
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.commands.store.locations import engine_of
+from sextant._tools.testkit.ports import free_port
 from tests.support.etcd_servers import etcd_server, needs_etcd
 
 

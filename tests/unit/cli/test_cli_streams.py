@@ -10,14 +10,14 @@ from contextlib import asynccontextmanager
 import orjson
 import pytest
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.kubectl.podlogs import LogRequest
-from sextant.client.kubeconfig import single_user, write
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.messages import Request, Response, WebSocketResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._shared.wire.http.messages import Request, Response, WebSocketResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.kubectl.podlogs import LogRequest
 
 pytestmark = pytest.mark.ci
 

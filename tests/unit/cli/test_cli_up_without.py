@@ -3,11 +3,11 @@
 import click
 import pytest
 
-from sextant.cli.commands.join_control_plane import JoinRequest, _settings
-from sextant.cli.commands.up import settings_for, up
-from sextant.cluster.ha.shared_keys import Bundle
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
+from sextant._cluster.ha.shared_keys import Bundle
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._tools.cli.commands.join_control_plane import JoinRequest, _settings
+from sextant._tools.cli.commands.up import settings_for, up
 
 
 def left_out(saved, flags):

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision import waiting
-from sextant.cluster.supervision.process_status import ProcessState, save_states
-from sextant.cluster.supervision.readiness import BrokenServerError, NeverReadyError, NotReadyError
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.supervision import waiting
+from sextant._cluster.supervision.process_status import ProcessState, save_states
+from sextant._cluster.supervision.readiness import BrokenServerError, NeverReadyError, NotReadyError
 
 
 async def test_connections_that_earlier_processes_dropped_do_not_count_against_the_next(tmp_path, monkeypatch):

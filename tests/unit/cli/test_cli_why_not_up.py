@@ -5,17 +5,17 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.records import Record, write_record
-from sextant.api._project_updates import Update, update_entry
-from sextant.api._projects import RECORD_PREFIX
-from sextant.cli.kubectl import why
-from sextant.cli.kubectl.session import Session
-from sextant.cli.main import cli
-from sextant.client.discovery import Discovery
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.images import NodeImageStore
-from sextant.cluster.layout import Layout
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.images import NodeImageStore
+from sextant._cluster.layout import Layout
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.kube.kinds.project_updates import Update, update_entry
+from sextant._shared.kube.kinds.projects import RECORD_PREFIX
+from sextant._tools.cli.kubectl import why
+from sextant._tools.cli.kubectl.session import Session
+from sextant._tools.cli.main import cli
+from sextant._tools.project.records import Record, write_record
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture
 

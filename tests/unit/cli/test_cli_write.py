@@ -9,8 +9,8 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 import pytest
 import yaml
 
-from sextant.cli.kubectl import wait
-from sextant.cli.kubectl.delete import DeletionRequest
+from sextant._tools.cli.kubectl import wait
+from sextant._tools.cli.kubectl.delete import DeletionRequest
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,9 @@ from urllib.parse import parse_qs, urlsplit
 import orjson
 import pytest
 
-from sextant.client.rest import RestClient
-from sextant.foundation.clock import VirtualClock
-from sextant.wire.http.messages import ClientResponse, Headers, TransportError
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.messages import ClientResponse, Headers, TransportError
 
 JSON = Headers({"content-type": "application/json"})
 

@@ -5,13 +5,13 @@ import asyncio
 import orjson
 import pytest
 
-from sextant.client import resources as r
-from sextant.client.discovery import Discovery, UnknownResourceError
-from sextant.client.events import EventCorrelator, EventRecorder
-from sextant.client.leaderelection import Candidacy, LeaderElector, LeadershipLostError, LeaseSettings
-from sextant.client.rest import RestClient
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.messages import ClientResponse, Headers, TransportError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.discovery import Discovery, UnknownResourceError
+from sextant._shared.kube.client.events import EventCorrelator, EventRecorder
+from sextant._shared.kube.client.leaderelection import Candidacy, LeaderElector, LeadershipLostError, LeaseSettings
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.messages import ClientResponse, Headers, TransportError
 
 JSON = Headers({"content-type": "application/json"})
 

@@ -8,26 +8,26 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.errors import explain
-from sextant.cli.kubectl import session
-from sextant.cli.options import Connection
-from sextant.client import exec_plugin, kubeconfig
-from sextant.client.endpoint import connect
-from sextant.client.exec_plugin import ExecPluginError
-from sextant.cluster.layout import Layout
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.links import request_link
-from sextant.console.web.server import ConsoleServer
-from sextant.foundation._children.reaper import parents
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import Response, UpgradeRefusedError
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.children.reaper import parents
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import exec_plugin, kubeconfig
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.exec_plugin import ExecPluginError
+from sextant._shared.wire.http.messages import Response, UpgradeRefusedError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.errors import explain
+from sextant._tools.cli.kubectl import session
+from sextant._tools.cli.options import Connection
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.links import request_link
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import until
 
 V1 = "client.authentication.k8s.io/v1"

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from sextant.client.cache.informer import DeletedFinalStateUnknown, EventHandler, SharedInformer
-from sextant.client.cache.reflector import ReflectorSettings
-from sextant.client.resources import PODS
+from sextant._shared.kube.client.cache.informer import DeletedFinalStateUnknown, EventHandler, SharedInformer
+from sextant._shared.kube.client.cache.reflector import ReflectorSettings
+from sextant._shared.kube.client.resources import PODS
 
 
 def recording():

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.client.kubeconfig import Kubeconfig, KubeconfigError
-from sextant.foundation._platform.files import is_private
+from sextant._shared.foundation.platform.files import is_private
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client.kubeconfig import Kubeconfig, KubeconfigError
 
 FIRST = """
 apiVersion: v1

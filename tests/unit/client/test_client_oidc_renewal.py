@@ -9,12 +9,12 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.client.exec_plugin import ExecPluginError
-from sextant.foundation._platform.processes import is_root
-from sextant.foundation.clock import VirtualClock
-from sextant.wire.http.basic_auth import basic_header
-from sextant.wire.http.messages import Response
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.platform.processes import is_root
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client.exec_plugin import ExecPluginError
+from sextant._shared.wire.http.basic_auth import basic_header
+from sextant._shared.wire.http.messages import Response
 from tests.unit.client.test_client_exec_plugin import Setup, setup  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.slow

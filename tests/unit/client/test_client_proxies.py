@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import NAMESPACES
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import TransportError
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import NAMESPACES
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 pytestmark = pytest.mark.slow
 

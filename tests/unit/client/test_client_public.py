@@ -5,10 +5,14 @@ import math
 
 import pytest
 
-import sextant.client
-from sextant.client import EventHandler, InformerFactory, KubeconfigError, ShutDownError, WorkQueue, connect, kubeconfig
-from sextant.client.cache.reflector import ReflectorSettings
-from sextant.client.resources import PODS
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.cache.informer import EventHandler
+from sextant._shared.kube.client.cache.reflector import ReflectorSettings
+from sextant._shared.kube.client.connect import connect
+from sextant._shared.kube.client.kubeconfig import KubeconfigError
+from sextant._shared.kube.client.resources import PODS
+from sextant._shared.kube.client.workqueue import ShutDownError, WorkQueue
 
 
 def write_config(path, port):
@@ -24,13 +28,9 @@ def in_pod(tmp_path, monkeypatch):
     monkeypatch.delenv("KUBECONFIG", raising=False)
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "1")
-    monkeypatch.setattr("sextant.client._connect.SERVICE_ACCOUNT_DIR", tmp_path)
+    monkeypatch.setattr("sextant._shared.kube.client.connect.SERVICE_ACCOUNT_DIR", tmp_path)
     for name, text in {"token": "first", "namespace": "own", "ca.crt": ""}.items():
         (tmp_path / name).write_text(text)
-
-
-def test_every_exported_name_resolves():
-    assert [getattr(sextant.client, name).__name__ for name in sextant.client.__all__] == sextant.client.__all__
 
 
 async def test_in_a_pod_the_service_account_is_used_and_its_token_followed(in_pod, tmp_path):

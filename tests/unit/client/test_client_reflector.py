@@ -5,9 +5,9 @@ import itertools
 
 import pytest
 
-from sextant.client.cache.reflector import Reflector, ReflectorSettings
-from sextant.client.resources import PODS
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.cache.reflector import Reflector, ReflectorSettings
+from sextant._shared.kube.client.resources import PODS
 from tests.support.stalls import ignoring_stalls
 
 LISTING = ReflectorSettings(stream_lists=False)

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.discovery import Discovery
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig, Kubeconfig, KubeconfigError
-from sextant.wire.http.messages import TransportError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig, Kubeconfig, KubeconfigError
+from sextant._shared.wire.http.messages import TransportError
 
 CLOSE = b""
 
@@ -23,7 +23,7 @@ def reply(status=200, header="x: y", body="{}"):
 @pytest.fixture
 async def api(monkeypatch):
     """A server below the path /c1 that gives the scripted ``replies``, and a client of it."""
-    monkeypatch.setattr("sextant.client._resending.BROKEN_CONNECTION_SECONDS", 0)
+    monkeypatch.setattr("sextant._shared.kube.client.resending.BROKEN_CONNECTION_SECONDS", 0)
     api = SimpleNamespace(replies=[], requests=[])
 
     async def serve(reader, writer):

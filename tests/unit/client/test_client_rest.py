@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import DEPLOYMENTS, NODES, PODS
-from sextant.client.response_status import is_conflict, is_not_found
-from sextant.client.rest import DeleteOptions, RestClient, Selection, WriteOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant._shared.kube.client.response_status import is_conflict, is_not_found
+from sextant._shared.kube.client.rest import DeleteOptions, RestClient, Selection, WriteOptions
 
 
 def test_paths():

@@ -6,10 +6,10 @@ import random
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.client.cache.informer import SharedInformer
-from sextant.client.cache.sharing import share_equal_values
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.cache.informer import SharedInformer
+from sextant._shared.kube.client.cache.sharing import share_equal_values
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

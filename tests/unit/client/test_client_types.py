@@ -9,20 +9,14 @@ from typing import Any, TypedDict, cast, get_args, get_type_hints
 
 import pytest
 
-from sextant.client import (
-    DeletedFinalStateUnknown,
-    EventHandler,
-    InformerFactory,
-    Lister,
-    SharedInformer,
-    Watch,
-    WatchEvent,
-    resources,
-    types,
-)
-from sextant.client.controller import Context
-from sextant.client.resources import ResourceType
-from sextant.client.types import PODS, ObjectList, Pod, PodInput
+from sextant._shared.kube.client import resources, types
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.cache.informer import DeletedFinalStateUnknown, EventHandler, SharedInformer
+from sextant._shared.kube.client.cache.lister import Lister
+from sextant._shared.kube.client.controller.reconciliation import Context
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.types import PODS, ObjectList, Pod, PodInput
+from sextant._shared.kube.client.watch import Watch, WatchEvent
 from tests.support.clusters import CHECKOUT
 
 
@@ -38,7 +32,7 @@ def test_the_committed_types_are_current(generator):
 
 
 def test_python_has_every_name_of_the_stub():
-    stub = ast.parse((CHECKOUT / "src/sextant/client/types/__init__.pyi").read_bytes())
+    stub = ast.parse((CHECKOUT / "src/sextant/_shared/kube/client/types/__init__.pyi").read_bytes())
     classes = {node.name for node in stub.body if isinstance(node, ast.ClassDef)}
     aliases = {node.targets[0].id for node in stub.body if isinstance(node, ast.Assign)}
     classes |= {name for name in aliases if not name.startswith("_")}
@@ -95,11 +89,11 @@ def test_the_generators_tables_name_existing_fields(generator):
 
 def test_only_programs_that_name_the_types_load_them():
     program = (
-        "import sys, sextant.client.controller.operator; assert 'sextant.client.types' not in sys.modules; "
-        "before = set(sys.modules); import sextant.client.types; print(*sorted(set(sys.modules) - before))"
+        "import sys, sextant.client.controller; assert 'sextant._shared.kube.client.types' not in sys.modules; "
+        "before = set(sys.modules); import sextant._shared.kube.client.types; print(*sorted(set(sys.modules) - before))"
     )
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert loaded == ["sextant.client.types", "sextant.client.types._index"]
+    assert loaded == ["sextant._shared.kube.client.types", "sextant._shared.kube.client.types.index"]
 
 
 TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
@@ -123,7 +117,7 @@ SMALLEST_SPECS = {
 
 def declared_fields():
     """Return the annotation of each field in the stub, by class and field name."""
-    stub = ast.parse((CHECKOUT / "src/sextant/client/types/__init__.pyi").read_bytes())
+    stub = ast.parse((CHECKOUT / "src/sextant/_shared/kube/client/types/__init__.pyi").read_bytes())
     return {
         node.name: {field.target.id: ast.unparse(field.annotation) for field in node.body if hasattr(field, "target")}
         for node in stub.body

@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from sextant.client.workqueue import DelayedKeys, QueueState, RateLimiter, ShutDownError, WorkQueue
+from sextant._shared.kube.client.workqueue import DelayedKeys, QueueState, RateLimiter, ShutDownError, WorkQueue
 
 KEYS = st.sampled_from("abcde")
 

@@ -1,5 +1,5 @@
 # For "promtool test rules": each default alert is quiet one minute before it fires.
-rule_files: [../../../src/sextant/cluster/defaults/alerts.yaml]
+rule_files: [../../../src/sextant/_cluster/defaults/alerts.yaml]
 tests:
   - interval: 1m
     input_series:

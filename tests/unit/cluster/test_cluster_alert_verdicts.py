@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from sextant.cli.commands.alerts import _verdict
-from sextant.cluster.alertmanager.delivery import _BEGUN, _FAILURES, _REQUESTS, _delivery
+from sextant._cluster.alertmanager.delivery import _BEGUN, _FAILURES, _REQUESTS, _delivery
+from sextant._tools.cli.commands.alerts import _verdict
 
 
 @pytest.mark.parametrize(

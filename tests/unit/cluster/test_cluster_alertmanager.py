@@ -5,20 +5,20 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.main import cli
-from sextant.cluster._migrations import migrate_data_directory
-from sextant.cluster.alertmanager.runner import why_ended
-from sextant.cluster.confinement.profile import profile_of
-from sextant.cluster.defaults.config_files import ALERTS_FILE, metrics_configuration
-from sextant.cluster.ha.alertmanager_gossip import derive_identity
-from sextant.cluster.installed import installed
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.systems import SYSTEMS
-from sextant.foundation import programs
-from sextant.metrics.config.document import Config
-from sextant.metrics.config_loader import load
-from sextant.metrics.flags import parse
+from sextant._cluster.alertmanager.runner import why_ended
+from sextant._cluster.confinement.profile import profile_of
+from sextant._cluster.defaults.config_files import ALERTS_FILE, metrics_configuration
+from sextant._cluster.ha.alertmanager_gossip import derive_identity
+from sextant._cluster.installed import installed
+from sextant._cluster.layout import Layout
+from sextant._cluster.migrations import migrate_data_directory
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.systems import SYSTEMS
+from sextant._shared.foundation import programs
+from sextant._systems.prometheus.config.document import Config
+from sextant._systems.prometheus.config_loader import load
+from sextant._systems.prometheus.flags import parse
+from sextant._tools.cli.main import cli
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import CHECKOUT
 from tests.support.peers import peer
@@ -63,7 +63,7 @@ def test_the_managed_etcd_is_scraped(layout):
 
 
 def test_the_rules_of_an_earlier_release_are_replaced_unless_they_were_edited(layout):
-    command = [peer("git"), "show", "2acaf782:src/sextant/cluster/defaults/alerts.yaml"]
+    command = [peer("git"), "show", "2acaf782:src/sextant/_cluster/defaults/alerts.yaml"]
     earlier = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False).stdout
     if not earlier:
         pytest.skip("the checkout has no history")

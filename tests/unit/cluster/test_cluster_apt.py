@@ -7,7 +7,7 @@ import os
 import click
 import pytest
 
-from sextant.cluster.supervision import apt, preflight
+from sextant._cluster.supervision import apt, preflight
 
 STEPS = ["-q", "--download-only", "runc"]
 """The last words of the commands that update, download and install."""

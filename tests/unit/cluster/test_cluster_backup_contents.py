@@ -8,16 +8,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster._capture import copying
-from sextant.cluster._stores import missing_volumes, record_restored
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.snapshots import revisions
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.snapshots.saving import save_snapshot
-from sextant.cluster.snapshots.transfer import export_snapshot, import_snapshot
-from sextant.cluster.supervision import backups
-from sextant.cluster.wiring.identity import node_kubeconfig
+from sextant._cluster.capture import copying
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, load_settings, save_settings
+from sextant._cluster.snapshots import revisions
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.snapshots.saving import save_snapshot
+from sextant._cluster.snapshots.transfer import export_snapshot, import_snapshot
+from sextant._cluster.stores import missing_volumes, record_restored
+from sextant._cluster.supervision import backups
+from sextant._cluster.wiring.identity import node_kubeconfig
 from tests.support.archives import write_earlier_archive
 
 PAGE = Path(__file__).parents[3] / "docs/reference/layout-on-disk.md"

@@ -4,19 +4,19 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from sextant.addons.instrumentation.admission import INJECT_SDK
-from sextant.apiserver.egress import publish_local_registry
-from sextant.client import resources as r
-from sextant.client.lookup import find
-from sextant.cluster.bundled.component import BundledConfig, BundledObjects
-from sextant.cluster.bundled.node_role import keep_role_label
-from sextant.cluster.bundled.services import COLLECTOR
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.controlplane import _local_registry
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost, running
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.instrumentation.admission import INJECT_SDK
+from sextant._cluster.bundled.component import BundledConfig, BundledObjects
+from sextant._cluster.bundled.node_role import keep_role_label
+from sextant._cluster.bundled.services import COLLECTOR
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.controlplane import _local_registry
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost, running
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.lookup import find
+from sextant._systems.kubernetes.apiserver.egress import publish_local_registry
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

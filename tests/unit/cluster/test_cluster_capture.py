@@ -14,16 +14,16 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._capture import changes, copying, ledger, pods
-from sextant.cluster._capture.consistency import noted_inconsistency
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots import revisions, saving
-from sextant.cluster.supervision import backups, pausing
-from sextant.foundation._inventory import Inventory
-from sextant.foundation.processes import descendants, is_stopped
-from sextant.foundation.trees import remove_path
-from sextant.node.lifecycle.freezer import FreezeError, Freezer
-from sextant.runtime.pods.state import READY, RUNNING
+from sextant._cluster.capture import changes, copying, ledger, pods
+from sextant._cluster.capture.consistency import noted_inconsistency
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots import revisions, saving
+from sextant._cluster.supervision import backups, pausing
+from sextant._shared.foundation.files.inventory import Inventory
+from sextant._shared.foundation.files.trees import remove_path
+from sextant._shared.foundation.linux.processes import descendants, is_stopped
+from sextant._systems.containers.runtime.pods.state import READY, RUNNING
+from sextant._systems.kubernetes.node.lifecycle.freezer import FreezeError, Freezer
 from tests.support.archives import picture
 from tests.support.clusters import until
 from tests.support.effort import scaled
@@ -184,7 +184,7 @@ def test_a_volume_that_an_outside_program_writes_is_named(site, monkeypatch, cap
 
     site.volume.with_name("pvc-2").mkdir()
     with monkeypatch.context() as patch:
-        patch.setattr("sextant.cluster._capture.procedure.fingerprint", fingerprint)
+        patch.setattr("sextant._cluster.capture.procedure.fingerprint", fingerprint)
         site.captured()
         with pytest.raises(saving.SnapshotError, match="pvc-1 kept changing"):
             site.captured("snapshot")
@@ -258,7 +258,7 @@ def test_a_write_lease_is_waited_for_while_its_holder_runs(site, monkeypatch, wh
         if when == "stopped":
             monkeypatch.setattr(backups, "supervisor_pid", lambda _layout: None)
         elif when == "last attempt":
-            monkeypatch.setattr("sextant.cluster._capture.procedure.ATTEMPTS", 1)
+            monkeypatch.setattr("sextant._cluster.capture.procedure.ATTEMPTS", 1)
             monkeypatch.setattr(ledger, "_MOST_HELD_OPEN", 0)
         if when in ("ahead", "stopped"):
             lease()
@@ -272,7 +272,7 @@ def test_a_write_lease_is_waited_for_while_its_holder_runs(site, monkeypatch, wh
 FREEZING = """
 import sys
 from pathlib import Path
-from sextant.cluster._capture.thaw import Freezer, guarded
+from sextant._cluster.capture.thaw import Freezer, guarded
 freezer = Freezer(Path(sys.argv[1]), None)
 with freezer.holding(), guarded([Path(sys.argv[1])]) as require_unbroken:
     freezer.freeze([], [int(sys.argv[2])])
@@ -326,7 +326,7 @@ def test_a_stalled_backup_thaws_its_pods_and_leaves_no_archive(site, writing_pod
         return ledger.fingerprint(volume)
 
     monitor, writer = writing_pod
-    monkeypatch.setattr("sextant.cluster._capture.thaw.STALL_SECONDS", 0.3)
+    monkeypatch.setattr("sextant._cluster.capture.thaw.STALL_SECONDS", 0.3)
     monkeypatch.setattr(ledger.Ledger, "take", take)
     monkeypatch.setattr(pods, "pods_of", lambda node: [pod_with(node, "one", "pvc-1", monitors=[monitor])])
     with pytest.raises(FreezeError, match="thawed early"):

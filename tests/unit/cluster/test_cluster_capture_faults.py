@@ -17,16 +17,16 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster._capture import copying
-from sextant.cluster._capture.reading import verify
-from sextant.cluster._stores import missing_stores, missing_volumes, record_restored, volume_inventories
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots.restoring import finish_restore, restore_snapshot
-from sextant.cluster.snapshots.saving import save_snapshot
-from sextant.cluster.supervision import backup_schedule, backups
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.trees import remove_path
+from sextant._cluster.capture import copying
+from sextant._cluster.capture.reading import verify
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots.restoring import finish_restore, restore_snapshot
+from sextant._cluster.snapshots.saving import save_snapshot
+from sextant._cluster.stores import missing_stores, missing_volumes, record_restored, volume_inventories
+from sextant._cluster.supervision import backup_schedule, backups
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files.trees import remove_path
 from tests.support.clusters import needs_node
 from tests.support.effort import EFFORT
 from tests.unit.cluster.test_cluster_snapshots import STEPS, cluster, fill, no_containers, state
@@ -116,7 +116,7 @@ def machine(tmp_path, monkeypatch, fault, stride):
     monkeypatch.setattr(copying, "SPARE_BYTES", 0)
     monkeypatch.setattr(backups, "SPARE_BYTES", 0)
     for module in ("supervision.backups", "supervision.backup_schedule", "snapshots.catalog"):
-        monkeypatch.setattr(f"sextant.cluster.{module}.least_free_bytes", lambda *_: 0)
+        monkeypatch.setattr(f"sextant._cluster.{module}.least_free_bytes", lambda *_: 0)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (top := tmp_path / "machine").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=32m", "none", top], check=True)
@@ -149,7 +149,7 @@ def test_the_last_good_archive_survives_a_scheduled_backup(machine, monkeypatch,
     monkeypatch.setattr(backup_schedule, "_run_backup", in_this_process)
     monkeypatch.setattr(backups, "supervisor_pid", lambda _layout: 1 if is_running else None)
     monkeypatch.setattr(backups, "steady_store", lambda layout, *_, **__: layout.store.resolve())
-    monkeypatch.setattr("sextant.cluster._capture.pods.guarded", lambda *_, **__: contextlib.nullcontext(lambda: None))
+    monkeypatch.setattr("sextant._cluster.capture.pods.guarded", lambda *_, **__: contextlib.nullcontext(lambda: None))
     layout = cluster(machine.layout.root)
     machine.link_disks(*DISKS)
     record_restored(layout)

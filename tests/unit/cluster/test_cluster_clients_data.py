@@ -2,9 +2,9 @@
 
 from unittest.mock import Mock
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision import reserve
-from sextant.runtime.image import snapshots
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision import reserve
+from sextant._systems.containers.runtime.image import snapshots
 
 
 def test_a_full_disk_costs_only_the_writable_layers_of_pods(tmp_path, monkeypatch):

@@ -15,17 +15,17 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import pathlib, subprocess, sys
 from importlib import resources
-import sextant.api
-from sextant.cluster.supervision._code_copies import Layout, run_from_copy
+import sextant._shared.kube.kinds
+from sextant._cluster.supervision.code_copies import Layout, run_from_copy
 
 root = pathlib.Path(sys.argv[1])
 run_from_copy(Layout(root / "data").create())
 (root / "site").rename(root / "uninstalled")
 import sextant__mypyc_probe
-from sextant.cluster.confinement import launcher
+from sextant._cluster.confinement import launcher
 
 print(sextant__mypyc_probe.__file__)
-print(resources.files("sextant.api") / "assets/catalog.json", flush=True)
+print(resources.files("sextant._shared.kube.kinds") / "assets/catalog.json", flush=True)
 pathlib.Path(launcher.__file__).write_text("def main(): print(__file__)")
 subprocess.run(launcher.launch_command(["echo", "installed"], None, {}, root), check=True)
 """

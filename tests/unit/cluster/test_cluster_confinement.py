@@ -10,22 +10,22 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster.confinement import declarations, process, sandbox
-from sextant.cluster.confinement import follower as follower_module
-from sextant.cluster.confinement.configured import needs_of
-from sextant.cluster.confinement.follower import Follower
-from sextant.cluster.confinement.profile import profile_of
-from sextant.cluster.layout import Layout
-from sextant.cluster.systems import SYSTEMS
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.files import write_atomic
+from sextant._cluster.confinement import declarations, process, sandbox
+from sextant._cluster.confinement import follower as follower_module
+from sextant._cluster.confinement.configured import needs_of
+from sextant._cluster.confinement.follower import Follower
+from sextant._cluster.confinement.profile import profile_of
+from sextant._cluster.layout import Layout
+from sextant._cluster.systems import SYSTEMS
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.files.atomic import write_atomic
 
 BY_NAME = {system.name: system for system in SYSTEMS}
 CHILD = """
 import os, socket, sys, tempfile
 from pathlib import Path
-from sextant.cluster.confinement.process import confine_as_told
+from sextant._cluster.confinement.process import confine_as_told
 confine_as_told()
 for line in sys.stdin:
     try:
@@ -299,9 +299,10 @@ def test_computing_a_profile_imports_no_component(layout):
     script = f"""
 import sys
 from pathlib import Path
-from sextant.cluster.confinement.process import SYSTEMS, Layout, profile_of
+from sextant._cluster.confinement.process import SYSTEMS, Layout, profile_of
 profile_of(next(system for system in SYSTEMS if system.name == "telemetry"), Layout(Path("{layout.root}")))
-print([name for name in sys.modules if name.startswith(("sextant.telemetry", "sextant.prometheus", "sextant.metrics"))])
+packages = ("sextant._systems.collector", "sextant._shared.promlib", "sextant._systems.prometheus")
+print([name for name in sys.modules if name.startswith(packages)])
 """
     assert subprocess.check_output([sys.executable, "-c", script], text=True) == "[]\n"
 
@@ -348,7 +349,7 @@ def test_a_mistake_in_the_overrides_is_refused(layout, text):
 def test_registry_mirrors_and_logins_go_to_those_that_pull(layout, tmp_path, monkeypatch, name, expected):
     put(tmp_path / "certs.d/r.example/hosts.toml", f'ca = "{put(tmp_path / "ca.pem")}"')
     monkeypatch.setenv("DOCKER_CONFIG", str(put(tmp_path / "config.json").parent))
-    monkeypatch.setattr("sextant.cluster.confinement.profile._REGISTRY_HOSTS", [tmp_path / "certs.d"])
+    monkeypatch.setattr("sextant._cluster.confinement.profile._REGISTRY_HOSTS", [tmp_path / "certs.d"])
     grants = profile_of(BY_NAME[name], layout).grants
     assert {grant.path.name for grant in grants if grant.path.parent == tmp_path} == expected
 

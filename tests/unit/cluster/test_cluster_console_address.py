@@ -4,13 +4,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.builds.toolbox import _settings_for
-from sextant.cli.commands.console import _local_sources, console
-from sextant.cli.kubectl import why
-from sextant.client.kubeconfig import ClientConfig
-from sextant.client.stored_telemetry import CLUSTER_EXPLORER
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, save_settings
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.kube.client.stored_telemetry import CLUSTER_EXPLORER
+from sextant._tools.cli.commands.console import _local_sources, console
+from sextant._tools.cli.kubectl import why
+from sextant._tools.project.builds.toolbox import _settings_for
 from tests.support.cli_runner import CliRunner
 
 SHARED = ClusterSettings(ha=True, store="etcd://127.0.0.1:2379", advertise_address="192.0.2.1")
@@ -29,9 +29,7 @@ def test_the_balancer_leads_to_the_local_console_and_node(tmp_path, settings, po
     assert (_settings_for(layout, server) == settings) == is_local
 
 
-@pytest.mark.parametrize(
-    ("displaced", "prometheus"), [((), "http://127.0.0.1:9090"), (("metrics",), None)]
-)
+@pytest.mark.parametrize(("displaced", "prometheus"), [((), "http://127.0.0.1:9090"), (("metrics",), None)])
 def test_why_reads_the_metrics_of_the_kubeconfigs_own_cluster(tmp_path, monkeypatch, displaced, prometheus):
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "default"))
     layout, settings = Layout(tmp_path / "other").create(), ClusterSettings(displaced=displaced)

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from sextant.cluster._migrations import migrate_data_directory
-from sextant.cluster.confinement.configured import needs_of
-from sextant.cluster.defaults import config_files
-from sextant.cluster.layout import POD_LOGS_FILE, Layout
-from sextant.cluster.pod_logs import pod_logs_configuration, pod_logs_warning
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.systems import SYSTEMS
+from sextant._cluster.confinement.configured import needs_of
+from sextant._cluster.defaults import config_files
+from sextant._cluster.layout import POD_LOGS_FILE, Layout
+from sextant._cluster.migrations import migrate_data_directory
+from sextant._cluster.pod_logs import pod_logs_configuration, pod_logs_warning
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.systems import SYSTEMS
 from tests.support.recordings import root_of, unpack
 
 

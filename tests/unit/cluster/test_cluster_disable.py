@@ -5,13 +5,13 @@ from pathlib import Path
 import click
 import pytest
 
-from sextant.cli.commands.up import settings_for, up
-from sextant.cluster.bundled.parts import PARTS
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import preflight
-from sextant.cluster.systems import SYSTEMS
-from sextant.cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant._cluster.bundled.parts import PARTS
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision import preflight
+from sextant._cluster.systems import SYSTEMS
+from sextant._cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant._tools.cli.commands.up import settings_for, up
 from tests.support.clusters import CHECKOUT
 
 EVERY_PART = tuple(part.name for part in PARTS)

@@ -8,15 +8,15 @@ import sys
 
 import pytest
 
-from sextant.cli.commands.doctor import doctor
-from sextant.cli.main import main
-from sextant.cluster import _privileges
-from sextant.cluster._doctor import containers, fixes
-from sextant.cluster._doctor.findings import Finding
-from sextant.cluster.rootless import support
-from sextant.cluster.supervision import apt, preflight, systemd
-from sextant.foundation._platform.packages import install_hint
-from sextant.foundation.errors import SextantError
+from sextant._cluster import privileges
+from sextant._cluster.doctor import containers, fixes
+from sextant._cluster.doctor.findings import Finding
+from sextant._cluster.rootless import support
+from sextant._cluster.supervision import apt, preflight, systemd
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.platform.packages import install_hint
+from sextant._tools.cli.commands.doctor import doctor
+from sextant._tools.cli.main import main
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import why_no_node
 from tests.support.hosts import mock_program
@@ -43,7 +43,7 @@ def lacks_module(root, monkeypatch):
     def look():
         return [Finding("br_netfilter", bool(calls(root)), "", fix=fixes.load_bridge_netfilter())]
 
-    monkeypatch.setattr("sextant.cli.commands.doctor.look", look)
+    monkeypatch.setattr("sextant._tools.cli.commands.doctor.look", look)
 
 
 def calls(root):
@@ -134,7 +134,7 @@ def test_remedies_suit_the_distribution(monkeypatch, release, hint):
 
 def test_root_with_dockers_default_capabilities_gets_no_node(monkeypatch, capsys):
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(_privileges, "current_capabilities", lambda: 0xA80425FB)
+    monkeypatch.setattr(privileges, "current_capabilities", lambda: 0xA80425FB)
     assert not preflight.can_run_node()
     assert "no node: missing CAP_SYS_ADMIN, CAP_NET_ADMIN" in capsys.readouterr().err
     assert not next(finding for finding in containers.check_containers() if finding.name == "isolation").is_well

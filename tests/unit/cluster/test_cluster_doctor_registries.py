@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from sextant.cluster._doctor import fixes
-from sextant.cluster._doctor.registries import check_docker_settings
-from sextant.images.remote.hosts import PUSH, hosts_of
+from sextant._cluster.doctor import fixes
+from sextant._cluster.doctor.registries import check_docker_settings
+from sextant._shared.images.remote.hosts import PUSH, hosts_of
 
 
 @pytest.fixture

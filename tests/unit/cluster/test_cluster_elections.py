@@ -2,20 +2,20 @@
 
 import pytest
 
-from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.client.endpoint import client_for
-from sextant.client.resources import LEASES
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.systems import SYSTEMS
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
-from sextant.store.local import local_engine
+from sextant._cluster.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.systems import SYSTEMS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import LEASES
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

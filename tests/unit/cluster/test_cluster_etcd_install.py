@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from sextant.cluster.supervision import etcd_preflight
-from sextant.foundation import programs
+from sextant._cluster.supervision import etcd_preflight
+from sextant._shared.foundation import programs
 
 BOTH = "apt-get install -y -q --no-install-recommends etcd-server etcd-client"
 DISABLE = "systemctl disable --now etcd.service"

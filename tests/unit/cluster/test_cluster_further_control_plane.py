@@ -4,10 +4,10 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
-from sextant.cli.commands.run import run
-from sextant.cli.commands.store import store
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._systems.kubernetes.apiserver.bootstrap import Bootstrap, BootstrapConfig
+from sextant._tools.cli.commands.run import run
+from sextant._tools.cli.commands.store import store
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.support.etcd_servers import etcd_server, needs_etcd
 
@@ -26,7 +26,7 @@ def configs(monkeypatch):
             found.update(stage())
         return 0
 
-    monkeypatch.setattr("sextant.cluster.serve.serve", serve)
+    monkeypatch.setattr("sextant._cluster.serve.serve", serve)
     return found
 
 

@@ -8,26 +8,26 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from cryptography import x509
 
-from sextant.addons.admissionpolicy.webhook import Webhook
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.commands.certs import certs
-from sextant.cluster import _etcd_metrics_port
-from sextant.cluster.defaults.scrape_jobs import cluster_jobs
-from sextant.cluster.ha import _drift, joining, member_lifecycle, membership, shared_keys
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.ha.member import Member, MemberError, member_file, save_member, store_url
-from sextant.cluster.ha.options import with_managed_etcd
-from sextant.cluster.ha.shared_keys import Bundle, JoinToken
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.systems import SYSTEMS
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import StoreError
-from sextant.store.etcd_client import EtcdClient
-from sextant.store.factory import cluster_at
-from sextant.store.migration_marker import mark_migrated
-from sextant.testing.ports import free_port
+from sextant._cluster import etcd_metrics_port
+from sextant._cluster.addons.admissionpolicy.webhook import Webhook
+from sextant._cluster.defaults.scrape_jobs import cluster_jobs
+from sextant._cluster.ha import drift, joining, member_lifecycle, membership, shared_keys
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.ha.member import Member, MemberError, member_file, save_member, store_url
+from sextant._cluster.ha.options import with_managed_etcd
+from sextant._cluster.ha.shared_keys import Bundle, JoinToken
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.systems import SYSTEMS
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import StoreError
+from sextant._systems.etcd.etcd_client import EtcdClient
+from sextant._systems.etcd.factory import cluster_at
+from sextant._systems.etcd.migration_marker import mark_migrated
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._tools.cli.commands.certs import certs
+from sextant._tools.testkit.ports import free_port
 from tests.support.cli_runner import CliRunner
 from tests.support.etcd_servers import etcd_server, needs_etcd, patience
 
@@ -162,8 +162,8 @@ async def etcd(tmp_path):
 @needs_etcd
 async def test_an_interrupted_join_expires_once_its_learner_is_down(layout, etcd, monkeypatch):
     port = free_port()
-    monkeypatch.setattr("sextant.cluster.ha.member.ETCD_PEER_PORT", port)
-    monkeypatch.setattr("sextant.cluster.ha._peer_port.ETCD_PEER_PORT", port)
+    monkeypatch.setattr("sextant._cluster.ha.member.ETCD_PEER_PORT", port)
+    monkeypatch.setattr("sextant._cluster.ha.peer_port.ETCD_PEER_PORT", port)
     monkeypatch.setattr(membership, "_ABANDONED_SECONDS", 0)
     answer_with_cluster_ids(monkeypatch, {"127.0.0.1": 7})
     told = []
@@ -188,13 +188,13 @@ async def test_files_that_differ_between_control_planes_are_named(layout, etcd, 
     other = Layout(shutil.copytree(layout.root, tmp_path / "other"))
     save_member(other, Member(1, "cp2", "192.0.2.2", "member"))
     for _ in range(2):
-        await _drift.publish(other, etcd)
-        assert await _drift.differences(layout, etcd, ["cp1", "cp2"]) == []
+        await drift.publish(other, etcd)
+        assert await drift.differences(layout, etcd, ["cp1", "cp2"]) == []
     (layout.root / "admission.yaml").touch()
     (other.root / "scheduler.yaml").touch()
     (other.root / "encryption.yaml").write_text("another key")
-    await _drift.publish(other, etcd)
-    assert await _drift.differences(layout, etcd, ["cp1", "cp2", "cp3"]) == [
+    await drift.publish(other, etcd)
+    assert await drift.differences(layout, etcd, ["cp1", "cp2", "cp3"]) == [
         "admission.yaml is missing on cp2",
         "encryption.yaml differs on cp2",
         "scheduler.yaml is missing here, and cp2 has it",
@@ -204,10 +204,10 @@ async def test_files_that_differ_between_control_planes_are_named(layout, etcd, 
 
 def test_etcds_metrics_move_if_their_port_is_taken(layout, monkeypatch):
     taken = free_port()
-    monkeypatch.setattr(_etcd_metrics_port, "ETCD_METRICS_PORT", taken)
+    monkeypatch.setattr(etcd_metrics_port, "ETCD_METRICS_PORT", taken)
     with socket.create_server(("127.0.0.1", taken)):
-        _etcd_metrics_port.choose_metrics_port(layout)
+        etcd_metrics_port.choose_metrics_port(layout)
         (job,) = (job for job in cluster_jobs(layout, 6443) if job["job_name"] == "etcd")
         (target,) = job["static_configs"][0]["targets"]
         assert target != f"127.0.0.1:{taken}"
-        assert target == f"127.0.0.1:{_etcd_metrics_port.metrics_port(layout)}"
+        assert target == f"127.0.0.1:{etcd_metrics_port.metrics_port(layout)}"

@@ -7,23 +7,23 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from msgspec.structs import replace
 
-from sextant.cluster.ha import _following, founding
-from sextant.cluster.ha._following import INVITATIONS
-from sextant.cluster.ha.member import Member, require_member, save_member
-from sextant.cluster.ha.membership import Peer, status_of, writable_peer
-from sextant.cluster.ha.programs import require_startable
-from sextant.cluster.ha.report import Report
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.snapshots import _on_etcd, catalog, revisions
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.supervision.archives import Manifest
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest, StoreError
-from sextant.store.etcd_client import EtcdClient
-from sextant.store.local import local_engine
+from sextant._cluster.ha import following, founding
+from sextant._cluster.ha.following import INVITATIONS
+from sextant._cluster.ha.member import Member, require_member, save_member
+from sextant._cluster.ha.membership import Peer, status_of, writable_peer
+from sextant._cluster.ha.programs import require_startable
+from sextant._cluster.ha.report import Report
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.snapshots import catalog, on_etcd, revisions
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.supervision.archives import Manifest
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest, StoreError
+from sextant._systems.etcd.etcd_client import EtcdClient
+from sextant._systems.etcd.local import local_engine
 from tests.support.etcd_servers import etcd_server, needs_etcd, needs_etcdctl, patience
 
 pytestmark = [pytest.mark.slow, needs_etcd, needs_etcdctl]
@@ -41,7 +41,7 @@ async def fill(directory, value):
 
 @pytest.fixture
 def layout(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.cluster.ha.membership.status_of", AsyncMock(return_value=None))
+    monkeypatch.setattr("sextant._cluster.ha.membership.status_of", AsyncMock(return_value=None))
     monkeypatch.setattr(founding, "choose_metrics_port", lambda _: None)
     made = Layout(tmp_path / "data").create()
     save_settings(made, ClusterSettings(ha=True, node=False))
@@ -85,10 +85,10 @@ def test_a_start_finishes_a_restore_that_was_killed_between_its_renames(layout, 
 
 @pytest.mark.parametrize(("pid", "reason"), [(None, "would go on without this one"), (5, "cp2 is still starting")])
 def test_it_is_refused_if_the_others_would_not_follow(layout, monkeypatch, pid, reason):
-    monkeypatch.setattr(_on_etcd, "supervisor_pid", lambda _: pid)
-    monkeypatch.setattr(_on_etcd, "connect_etcd", MagicMock())
+    monkeypatch.setattr(on_etcd, "supervisor_pid", lambda _: pid)
+    monkeypatch.setattr(on_etcd, "connect_etcd", MagicMock())
     for name, result in {"voter_among": "192.0.2.2", "status_of": True, "published": {}}.items():
-        monkeypatch.setattr(_on_etcd, name, AsyncMock(return_value=result))
+        monkeypatch.setattr(on_etcd, name, AsyncMock(return_value=result))
     with pytest.raises(catalog.SnapshotError, match=reason):
         restore_snapshot(layout, "earlier", print)
 
@@ -99,12 +99,12 @@ async def test_the_former_cluster_refuses_puts_and_deletions(tmp_path, monkeypat
         def connect(*_):
             return EtcdClient([f"http://{server.address}"], patience())
 
-        monkeypatch.setattr("sextant.cluster.ha.membership.connect_etcd", connect)
-        monkeypatch.setattr(_following, "connect_etcd", connect)
+        monkeypatch.setattr("sextant._cluster.ha.membership.connect_etcd", connect)
+        monkeypatch.setattr(following, "connect_etcd", connect)
         async with connect() as client:
             await client.put(PutRequest(b"object", b"then"))
             assert await writable_peer(Layout(tmp_path), ONE_OF_THREE)
-            await _following.fence_former_cluster(Layout(tmp_path), ONE_OF_THREE)
+            await following.fence_former_cluster(Layout(tmp_path), ONE_OF_THREE)
             with pytest.raises(StoreError, match="corrupt"):
                 await client.put(PutRequest(b"object", b"now"))
             with pytest.raises(StoreError, match="corrupt"):
@@ -117,7 +117,7 @@ async def test_the_former_cluster_refuses_puts_and_deletions(tmp_path, monkeypat
 
 @pytest.mark.parametrize(("peers", "warns"), [(ONE_OF_THREE.peers, True), ({"cp2": "192.0.2.2"}, False)])
 async def test_silent_members_are_named_if_they_can_have_a_quorum(tmp_path, monkeypatch, peers, warns):
-    monkeypatch.setattr(_following, "status_of", AsyncMock(return_value=None))
-    monkeypatch.setattr(_following, "report_warning", (said := []).append)
-    await _following.fence_former_cluster(Layout(tmp_path), replace(ONE_OF_THREE, peers=peers))
+    monkeypatch.setattr(following, "status_of", AsyncMock(return_value=None))
+    monkeypatch.setattr(following, "report_warning", (said := []).append)
+    await following.fence_former_cluster(Layout(tmp_path), replace(ONE_OF_THREE, peers=peers))
     assert [text.partition(" could not")[0] for text in said] == ["cp2, cp3"] * warns

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 from click.testing import Result
 
-from sextant.cli.commands.up import up
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.systems import systems
-from sextant.cluster.wiring.controlplane import control_plane_stages
-from sextant.cluster.wiring.nodeconfig import node_config, runtime_config
-from sextant.foundation.netns import open_socket
-from sextant.node.net.network import remove_rules
-from sextant.wire.http.accept import bind_tcp
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, load_settings, save_settings
+from sextant._cluster.systems import systems
+from sextant._cluster.wiring.controlplane import control_plane_stages
+from sextant._cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._shared.wire.http.accept import bind_tcp
+from sextant._systems.kubernetes.node.net.network import remove_rules
+from sextant._tools.cli.commands.up import up
 from tests.support.cli_runner import CliRunner
 from tests.support.hosts import (
     listening,
@@ -34,7 +34,7 @@ pytestmark = needs_own_host
 @pytest.fixture
 def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
     """A data directory for which ``up`` does everything but start the processes."""
-    monkeypatch.setattr("sextant.cluster.supervision.startup.supervise", lambda *_: 0)
+    monkeypatch.setattr("sextant._cluster.supervision.startup.supervise", lambda *_: 0)
     return Layout(tmp_path / "data").create()
 
 

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import click
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision import backups
-from sextant.cluster.supervision.node_setup import require_no_host_path_data
-from sextant.node.volumes.hostpaths import HostPaths
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision import backups
+from sextant._cluster.supervision.node_setup import require_no_host_path_data
+from sextant._systems.kubernetes.node.volumes.hostpaths import HostPaths
 
 
 def mounted(root, host_path):

@@ -2,16 +2,16 @@
 
 import pytest
 
-from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, LOCALHOST_SERVICE
-from sextant.api.hostports import local_ports
-from sextant.client import resources as r
-from sextant.cluster.bundled.ingress import IngressInstaller
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.mesh.generate.gateways import gateway_resources
-from sextant.mesh.inject.gateways import classic_gateway
-from sextant.mesh.model.ingress_tls import certificates
-from sextant.mesh.model.workloads import Workload
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.bundled.ingress import IngressInstaller
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds.hostports import local_ports
+from sextant._shared.kube.kinds.ingress_annotations import DEFAULT_CERTIFICATE, LOCALHOST_SERVICE
+from sextant._systems.mesh.generate.gateways import gateway_resources
+from sextant._systems.mesh.inject.gateways import classic_gateway
+from sextant._systems.mesh.model.ingress_tls import certificates
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.ingresses import ingress, ingress_class
 from tests.support.meshes import needs_envoy, world_of
 from tests.support.waits import becomes

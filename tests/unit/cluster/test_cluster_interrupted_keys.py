@@ -6,18 +6,18 @@ import shutil
 
 import pytest
 
-from sextant.cluster._capture.completeness import unusable_keys
-from sextant.cluster._keys import essentials
-from sextant.cluster._keys.journal import install_keys
-from sextant.cluster._keys.rotation import next_keys
-from sextant.cluster.ha import shared_keys
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.ca.storage import load_authority
+from sextant._cluster.capture.completeness import unusable_keys
+from sextant._cluster.ha import shared_keys
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.keys import essentials
+from sextant._cluster.keys.journal import install_keys
+from sextant._cluster.keys.rotation import next_keys
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.ca.storage import load_authority
 
 pytestmark = pytest.mark.slow
 

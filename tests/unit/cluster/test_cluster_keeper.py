@@ -4,7 +4,7 @@ import fcntl
 
 import pytest
 
-from sextant.cluster.rootless import keeper
+from sextant._cluster.rootless import keeper
 
 
 def test_the_wait_for_the_lock_file_has_a_deadline(tmp_path, monkeypatch):

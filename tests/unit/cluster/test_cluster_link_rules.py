@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from sextant.cluster.nodes import link
-from sextant.cluster.settings import ClusterSettings
-from sextant.foundation.clock import VirtualClock
+from sextant._cluster.nodes import link
+from sextant._cluster.settings import ClusterSettings
+from sextant._shared.foundation.clock import VirtualClock
 
 
 @pytest.fixture

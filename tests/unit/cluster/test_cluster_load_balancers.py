@@ -4,16 +4,16 @@ import socket
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.systems import reserved_ports
-from sextant.controllers.servicelb import NODE_LABEL
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.net.localports import PORTS_ANNOTATION, LocalPortPublisher, local_ports
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.systems import reserved_ports
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers.servicelb import NODE_LABEL
+from sextant._systems.kubernetes.node.net.localports import PORTS_ANNOTATION, LocalPortPublisher, local_ports
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow
@@ -131,7 +131,7 @@ async def test_without_root_a_service_shows_loopback_while_it_has_a_port_there(c
 
 
 async def test_a_service_that_another_controller_leaves_without_an_address_is_taken_back(client, monkeypatch):
-    monkeypatch.setattr("sextant.controllers.servicelb._TAKE_BACK_SECONDS", 0.05)
+    monkeypatch.setattr("sextant._systems.kubernetes.controllers.servicelb._TAKE_BACK_SECONDS", 0.05)
     await client.create(r.NODES, {"metadata": {"name": "n", "labels": {NODE_LABEL: "T0"}}})
     web = await client.create(r.SERVICES, balancer("web", 80), "default")
     ours = [{"ip": web["spec"]["clusterIP"], "ipMode": "VIP"}]

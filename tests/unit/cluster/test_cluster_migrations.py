@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from sextant.cluster._stores import open_data_directory
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings, save_settings
-from sextant.cluster.wiring import nodeconfig
-from sextant.foundation.errors import SextantError
-from sextant.node.volumes import hostpaths
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import load_settings, save_settings
+from sextant._cluster.stores import open_data_directory
+from sextant._cluster.wiring import nodeconfig
+from sextant._shared.foundation.errors import SextantError
+from sextant._systems.kubernetes.node.volumes import hostpaths
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def host(tmp_path, monkeypatch):
     kubelet, cni, absent = (tmp_path / name for name in ("kubelet", "cni", "absent"))
     kubelet.mkdir()
     cni.mkdir()
-    monkeypatch.setattr("sextant.cluster._earlier_settings.STANDARD_PATHS", tuple(map(str, (kubelet, cni, absent))))
+    monkeypatch.setattr("sextant._cluster.earlier_settings.STANDARD_PATHS", tuple(map(str, (kubelet, cni, absent))))
     for module in (nodeconfig, hostpaths):
         monkeypatch.setattr(module, "KUBELET_ROOT", kubelet)
     monkeypatch.setattr(nodeconfig, "cni_directories", lambda node: {cni: node / "cni", absent: node / "absent"})

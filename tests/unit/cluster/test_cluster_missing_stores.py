@@ -6,22 +6,22 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.commands import status
-from sextant.cluster import _stores
-from sextant.cluster._afresh import give_up
-from sextant.cluster.defaults.config_files import telemetry_configuration
-from sextant.cluster.layout import Layout
-from sextant.cluster.pod_logs import pod_logs_configuration
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.site_folder import folders
-from sextant.cluster.supervision import archives, backups, systemd
-from sextant.foundation._inventory import InventoryError
-from sextant.foundation._reporting import CommandError
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.trees import remove_tree
+from sextant._cluster import stores
+from sextant._cluster.afresh import give_up
+from sextant._cluster.defaults.config_files import telemetry_configuration
+from sextant._cluster.layout import Layout
+from sextant._cluster.pod_logs import pod_logs_configuration
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.site_folder import folders
+from sextant._cluster.supervision import archives, backups, systemd
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.files.inventory import InventoryError
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.reporting import CommandError
+from sextant._tools.cli.commands import status
 from tests.support.cli_runner import CliRunner
 
-SYSTEMS = {store.system for store in _stores.STORES.values()}
+SYSTEMS = {store.system for store in stores.STORES.values()}
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def test_a_missing_store_fails_the_start_until_it_is_given_up(
     layout: Layout, tmp_path: Path, file: str, left: str
 ) -> None:
     write(layout, file)
-    _stores.open_data_directory(layout, SYSTEMS)
+    stores.open_data_directory(layout, SYSTEMS)
     store = (layout.root / file).parent
     with pytest.raises(InventoryError, match="is not a missing store"):
         give_up(layout, store)
@@ -55,11 +55,11 @@ def test_a_missing_store_fails_the_start_until_it_is_given_up(
     if "mount point" in left:
         store.resolve().mkdir()
         (store / "rsync.log").touch()
-    _stores.open_data_directory(layout, ["mesh"])
+    stores.open_data_directory(layout, ["mesh"])
     with pytest.raises(InventoryError, match=f"{store} is missing: .*not mounted.*start-afresh {store}"):
-        _stores.open_data_directory(layout, SYSTEMS)
+        stores.open_data_directory(layout, SYSTEMS)
     assert give_up(layout, store) == [store]
-    _stores.open_data_directory(layout, SYSTEMS)
+    stores.open_data_directory(layout, SYSTEMS)
 
 
 def test_status_names_a_missing_volume(layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -80,25 +80,25 @@ def test_status_names_a_missing_volume(layout: Layout, tmp_path: Path, monkeypat
 
 def test_an_etcd_member_cannot_start_afresh(layout: Layout) -> None:
     write(layout, "etcd/member.json")
-    _stores.record_stores(layout)
+    stores.record_stores(layout)
     remove_tree(layout.etcd)
     with pytest.raises(InventoryError, match="join again"):
         give_up(layout, layout.etcd)
 
 
 def test_an_earlier_release_s_store_is_missed_but_not_that_of_a_failed_first_start(layout: Layout) -> None:
-    _stores.open_data_directory(layout, SYSTEMS)
+    stores.open_data_directory(layout, SYSTEMS)
     write(layout, "logs/control-plane.log", "pki/ca.crt")
-    assert _stores.missing_stores(layout) == []
-    _stores.store_inventory(layout).file.unlink()
-    assert [missing.path for missing in _stores.missing_stores(layout)] == [layout.store]
+    assert stores.missing_stores(layout) == []
+    stores.store_inventory(layout).file.unlink()
+    assert [missing.path for missing in stores.missing_stores(layout)] == [layout.store]
 
 
 @pytest.mark.parametrize("text", ["", '{"version": 2, "made": {}}'])
 def test_an_unreadable_inventory_fails_the_start(layout: Layout, text: str) -> None:
-    _stores.store_inventory(layout).file.write_text(text)
+    stores.store_inventory(layout).file.write_text(text)
     with pytest.raises(InventoryError, match="cannot be read"):
-        _stores.open_data_directory(layout, SYSTEMS)
+        stores.open_data_directory(layout, SYSTEMS)
 
 
 def test_the_unit_waits_for_a_linked_disk(layout: Layout, tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_forget_leaves_the_users_files(layout: Layout) -> None:
     write(
         layout, *mine, f"snapshots/a/{archives.MANIFEST}", "history/history.db", "nodes/3/runtime/x", "approvals/v1/x"
     )
-    _stores.record_stores(layout)
+    stores.record_stores(layout)
     backups.forget(layout)
     assert {str(path.relative_to(layout.root)) for path in layout.root.rglob("*") if path.is_file()} == mine
 
@@ -153,7 +153,7 @@ async def test_manifests_that_the_last_release_ignored_stay_ignored(
     layout: Layout, monkeypatch: pytest.MonkeyPatch, trace: str, expected: list[str]
 ) -> None:
     write(layout, "manifests/a.yaml", "logs/control-plane.log", trace)
-    _stores.open_data_directory(layout, SYSTEMS)
+    stores.open_data_directory(layout, SYSTEMS)
     synced, problems = await follow_once(layout, monkeypatch)
     assert synced == expected
     assert ("manifests-held to use it" in "".join(problems)) == (not expected)
@@ -175,19 +175,19 @@ async def test_deep_folders_are_named_and_the_rest_is_applied(layout: Layout, mo
 def test_a_cluster_gets_new_keys_only_on_purpose(layout: Layout, is_recorded: bool) -> None:
     write(layout, "store/00000001.log", "logs/control-plane.log", "pki/ca.key")
     if is_recorded:
-        _stores.record_stores(layout)
+        stores.record_stores(layout)
     remove_tree(layout.pki)
     with pytest.raises(InventoryError, match="pki is missing"):
-        _stores.open_data_directory(layout, SYSTEMS)
+        stores.open_data_directory(layout, SYSTEMS)
     give_up(layout, layout.pki)
-    _stores.open_data_directory(layout, SYSTEMS)
+    stores.open_data_directory(layout, SYSTEMS)
 
 
 def test_giving_up_one_store_of_an_earlier_release_gives_up_no_other(layout: Layout, tmp_path: Path) -> None:
     write(layout, "logs/control-plane.log", "pki/ca.crt")
     (layout.root / "metrics").symlink_to(tmp_path / "disk")
     give_up(layout, layout.root / "metrics")
-    assert [missing.path for missing in _stores.missing_stores(layout)] == [layout.store]
+    assert [missing.path for missing in stores.missing_stores(layout)] == [layout.store]
 
 
 def test_the_unit_makes_no_data_directory(layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -204,6 +204,6 @@ def test_the_unit_makes_no_data_directory(layout: Layout, tmp_path: Path, monkey
 def test_a_copied_directory_misses_nothing(layout: Layout, tmp_path: Path) -> None:
     write(layout, "store/00000001.log", "node/volumes/pvc-1/rows")
     (layout.node / "volumes/pvc-2").mkdir()
-    _stores.record_restored(layout)
+    stores.record_restored(layout)
     copy = Layout(shutil.copytree(layout.root, tmp_path / "copy"))
-    assert _stores.missing_stores(copy) + _stores.missing_volumes(copy) == []
+    assert stores.missing_stores(copy) + stores.missing_volumes(copy) == []

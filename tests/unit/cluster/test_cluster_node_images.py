@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.images import NodeImageStore
-from sextant.cluster.layout import Layout
-from sextant.cri._json_calls import CRIError
-from sextant.images.content import ContentStore
-from sextant.images.local import load_image
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.runtime.image.archive import import_index
+from sextant._cluster.images import NodeImageStore
+from sextant._cluster.layout import Layout
+from sextant._shared.cri.json_calls import CRIError
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._systems.containers.runtime.image.archive import import_index
 
 
 @pytest.mark.parametrize("collected", range(3), ids=["manifest", "config", "layer"])

@@ -10,24 +10,24 @@ import click
 import pytest
 from msgspec.structs import replace
 
-from sextant.cli.commands.down import down
-from sextant.cli.commands.node import node as node_command
-from sextant.client.kubeconfig import load_file
-from sextant.cluster.bundled.ingress import _gateway_manifests
-from sextant.cluster.bundled.node_role import CONTROL_PLANE_LABEL
-from sextant.cluster.layout import Layout
-from sextant.cluster.nodes.members import further_nodes, plan_nodes, stored_nodes, write_node
-from sextant.cluster.nodes.relays import relayed_addresses
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
-from sextant.cluster.supervision import backups, node_setup
-from sextant.cluster.supervision.further_nodes import remove_directory
-from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
-from sextant.cluster.wiring.controlplane import _bundled
-from sextant.cluster.wiring.identity import ensure_identity, node_kubeconfig
-from sextant.cluster.wiring.nodeconfig import node_config, runtime_config
-from sextant.foundation.clock import VirtualClock
-from sextant.node.net.routes import Route
+from sextant._cluster.bundled.ingress import _gateway_manifests
+from sextant._cluster.bundled.node_role import CONTROL_PLANE_LABEL
+from sextant._cluster.layout import Layout
+from sextant._cluster.nodes.members import further_nodes, plan_nodes, stored_nodes, write_node
+from sextant._cluster.nodes.relays import relayed_addresses
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, save_settings
+from sextant._cluster.supervision import backups, node_setup
+from sextant._cluster.supervision.further_nodes import remove_directory
+from sextant._cluster.supervision.process_status import Phase, load_states
+from sextant._cluster.supervision.supervisor import ProcessSpec, Supervisor
+from sextant._cluster.wiring.controlplane import _bundled
+from sextant._cluster.wiring.identity import ensure_identity, node_kubeconfig
+from sextant._cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._systems.kubernetes.node.net.routes import Route
+from sextant._tools.cli.commands.down import down
+from sextant._tools.cli.commands.node import node as node_command
 from tests.support.cli_runner import CliRunner
 
 THREE = ClusterSettings(node_name="box", nodes=3)
@@ -204,7 +204,7 @@ def test_a_removed_nodes_directory_stays_while_a_volume_is_mounted_in_it(layout,
     node = stored_nodes(layout)[-1]
     (volume := node.layout.node.resolve() / "pods/uid/volumes/kubernetes.io~local-volume/pv").mkdir(parents=True)
     mounted = [volume]
-    monkeypatch.setattr("sextant.cluster.supervision.further_nodes.mount_points", lambda: mounted)
+    monkeypatch.setattr("sextant._cluster.supervision.further_nodes.mount_points", lambda: mounted)
     with pytest.raises(OSError, match="pv is mounted"):
         remove_directory(node)
     assert volume.exists()

@@ -5,7 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.client.resources import (
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision.object_warnings import object_warnings
+from sextant._cluster.supervision.upgrade_journal import own_build
+from sextant._cluster.upgrade import procedure
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.kube.client.resources import (
     CONFIGMAPS,
     INGRESSCLASSES,
     INGRESSES,
@@ -14,13 +20,7 @@ from sextant.client.resources import (
     PERSISTENTVOLUMES,
     SECRETS,
 )
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision._object_warnings import object_warnings
-from sextant.cluster.supervision._upgrade_journal import own_build
-from sextant.cluster.upgrade import procedure
-from sextant.foundation.errors import SextantError
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.ingresses import annotated, certificate, ingress, ingress_class
 
 CLOSING = {"traefik.ingress.kubernetes.io/router.middlewares": "compress", "kubernetes.io/ingress.class": "istio"}

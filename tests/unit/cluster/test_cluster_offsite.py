@@ -13,16 +13,16 @@ import click
 import pytest
 from pyrage import x25519
 
-from sextant.cli.commands.backup import backup, restore
-from sextant.cluster.layout import Layout
-from sextant.cluster.offsite import bucket
-from sextant.cluster.offsite.locations import own_series
-from sextant.cluster.supervision import backup_schedule
-from sextant.cluster.supervision.backup_schedule import backup_metrics, backup_problem, read_schedule
-from sextant.foundation._consent import UnansweredError
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.errors import SextantError
+from sextant._cluster.layout import Layout
+from sextant._cluster.offsite import bucket
+from sextant._cluster.offsite.locations import own_series
+from sextant._cluster.supervision import backup_schedule
+from sextant._cluster.supervision.backup_schedule import backup_metrics, backup_problem, read_schedule
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.consent import UnansweredError
+from sextant._shared.foundation.errors import SextantError
+from sextant._tools.cli.commands.backup import backup, restore
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 from tests.support.peers import peer
@@ -40,7 +40,7 @@ def s3(monkeypatch, tmp_path):
         monkeypatch.setattr(os, "environ", os.environ.copy())  # the commands export the cluster's proxy
         os.environ.update(s3_environment(server.url))
         monkeypatch.setattr(bucket, "PART_BYTES", 1 << 20)
-        monkeypatch.setattr("sextant.cluster.supervision.backups.done_as_root", lambda *_: False)
+        monkeypatch.setattr("sextant._cluster.supervision.backups.done_as_root", lambda *_: False)
         monkeypatch.chdir(tmp_path)
         yield server
 
@@ -395,7 +395,7 @@ async def test_a_schedule_encrypts_keeps_and_measures(s3, key, tmp_path, monkeyp
 def test_the_last_consistent_upload_stays(s3, tmp_path, monkeypatch):
     layout = site(tmp_path / "a")
     run(backup, layout.root, FOLDER, "--keep", "1")
-    monkeypatch.setattr("sextant.cluster.offsite._retention.noted_inconsistency", lambda _layout: "pvc-1")
+    monkeypatch.setattr("sextant._cluster.offsite.retention.noted_inconsistency", lambda _layout: "pvc-1")
     for _ in range(2):
         run(backup, layout.root, FOLDER, "--keep", "1")
     assert numbers(s3) == [1, 3]

@@ -5,25 +5,25 @@ import contextlib
 
 import pytest
 
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client import resources
-from sextant.client.endpoint import client_for
-from sextant.client.lookup import find
-from sextant.cluster.bundled._system_hosts import record_systems
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring._other_machines import serve_other_machines
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.node.net.tunnel import ADDRESS_ANNOTATION
-from sextant.store.local import local_engine
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Response, UpgradeResponse
-from sextant.wire.http.server import TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._cluster.bundled.system_hosts import record_systems
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.other_machines import serve_other_machines
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.wire.http.messages import Response, UpgradeResponse
+from sextant._shared.wire.http.server import TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.node.net.tunnel import ADDRESS_ANNOTATION
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

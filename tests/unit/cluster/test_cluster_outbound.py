@@ -13,32 +13,32 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
-from sextant.addons.pipelines.controller import FACTORY as PIPELINES
-from sextant.addons.pipelines.model.kinds import TASKRUNS
-from sextant.cli.commands.service import service
-from sextant.cli.main import cli
-from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
-from sextant.cluster import outbound
-from sextant.cluster.ha import programs
-from sextant.cluster.images import open_build_cache
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision import systemd
-from sextant.cluster.supervision.process_status import load_states
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.images.content import ContentStore
-from sextant.images.errors import UnavailableError
-from sextant.images.local import pull_image
-from sextant.images.oci.platform import host_platform
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.access import Access
-from sextant.images.remote.auth import Credentials
-from sextant.runtime.image.transfer import Transfer
-from sextant.testing.cluster import Cluster as InProcessCluster
-from sextant.testing.cluster import ClusterOptions
-from sextant.testing.ports import free_port
-from sextant.wire.oidc import RemoteKeySet
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._cluster import outbound
+from sextant._cluster.addons.pipelines.controller import FACTORY as PIPELINES
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS
+from sextant._cluster.ha import programs
+from sextant._cluster.images import open_build_cache
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision import systemd
+from sextant._cluster.supervision.process_status import load_states
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import UnavailableError
+from sextant._shared.images.local import pull_image
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.access import Access
+from sextant._shared.images.remote.auth import Credentials
+from sextant._shared.kube.client.resources import PODS, SECRETS, SERVICEACCOUNTS
+from sextant._shared.wire.oidc import RemoteKeySet
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._tools.cli.commands.service import service
+from sextant._tools.cli.main import cli
+from sextant._tools.simulation.cluster import Cluster as InProcessCluster
+from sextant._tools.simulation.cluster import ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import Cluster

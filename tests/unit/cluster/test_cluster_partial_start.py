@@ -12,19 +12,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cli.commands.status import status
-from sextant.client.kubeconfig import KubeconfigError
-from sextant.cluster.layout import Layout
-from sextant.cluster.sdnotify import Notifier
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
-from sextant.cluster.supervision import readiness, waiting
-from sextant.cluster.supervision.health import report_to_service_manager
-from sextant.cluster.supervision.process_status import Phase, ProcessState, load_states, save_states
-from sextant.cluster.supervision.running_code import declare_code
-from sextant.cluster.supervision.startup import parts_of
-from sextant.cluster.supervision.supervisor import Supervisor
-from sextant.cluster.systems import systems
-from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant._cluster.layout import Layout
+from sextant._cluster.sdnotify import Notifier
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, save_settings
+from sextant._cluster.supervision import readiness, waiting
+from sextant._cluster.supervision.health import report_to_service_manager
+from sextant._cluster.supervision.process_status import Phase, ProcessState, load_states, save_states
+from sextant._cluster.supervision.running_code import declare_code
+from sextant._cluster.supervision.startup import parts_of
+from sextant._cluster.supervision.supervisor import Supervisor
+from sextant._cluster.systems import systems
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.kube.client.kubeconfig import KubeconfigError
+from sextant._tools.cli.commands.status import status
 from tests.support.cli_runner import CliRunner
 
 
@@ -43,7 +43,7 @@ def layout(tmp_path, monkeypatch):
     save_settings(layout, SETTINGS)
     declare_code(layout)
     assert SupervisorLock(layout.supervisor_lock).acquire()
-    monkeypatch.setattr("sextant.cluster.supervision.startup.check_api", healthy)
+    monkeypatch.setattr("sextant._cluster.supervision.startup.check_api", healthy)
     monkeypatch.setattr(readiness, "check_api", healthy)
     return layout
 
@@ -88,7 +88,7 @@ async def become_ready(layout, part, clock):
 
 
 def keep_busy(monkeypatch):
-    monkeypatch.setattr("sextant.cluster.supervision.supervisor.cpu_seconds", partial(next, itertools.count(0, 0.1)))
+    monkeypatch.setattr("sextant._cluster.supervision.supervisor.cpu_seconds", partial(next, itertools.count(0, 0.1)))
 
 
 @pytest.mark.slow
@@ -200,9 +200,9 @@ async def test_up_waits_for_the_nodes_listeners(layout, monkeypatch):
 @pytest.mark.parametrize(("without", "is_told"), [((), True), (("node",), False)])
 def test_status_names_a_node_that_was_wanted_and_cannot_run(tmp_path, monkeypatch, without, is_told):
     save_settings(Layout(tmp_path).create(), ClusterSettings(node=False, without=without))
-    monkeypatch.setattr("sextant.cli.commands.status.supervisor_pid", lambda _: 1)
-    monkeypatch.setattr("sextant.cli.commands.status._readiness", lambda _: ("", ""))
-    monkeypatch.setattr("sextant.cli.commands.status._warn_of_objects", lambda *_: None)
+    monkeypatch.setattr("sextant._tools.cli.commands.status.supervisor_pid", lambda _: 1)
+    monkeypatch.setattr("sextant._tools.cli.commands.status._readiness", lambda _: ("", ""))
+    monkeypatch.setattr("sextant._tools.cli.commands.status._warn_of_objects", lambda *_: None)
     result = CliRunner().invoke(status, ["--data-dir", str(tmp_path)])
     assert result.stdout.startswith("ready: ")
     assert ("this machine has no node" in result.stderr) == is_told

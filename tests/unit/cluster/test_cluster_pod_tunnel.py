@@ -10,29 +10,29 @@ from ipaddress import IPv4Network
 import orjson
 import pytest
 
-from sextant.apimachinery.status import StatusError, service_unavailable
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client import resources
-from sextant.client.endpoint import client_for
-from sextant.client.resources import ResourceType
-from sextant.cluster.bundled import _pod_tunnel
-from sextant.cluster.bundled._webhook_relay import WebhookRelay
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring._other_machines import serve_other_machines
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.foundation.tasks import first_of
-from sextant.node.net.tunnel import ADDRESS_ANNOTATION
-from sextant.store.local import local_engine
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Response, WebSocketResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.selfsigned import self_signed
-from sextant.wire.tls import ServerTLS
+from sextant._cluster.bundled import pod_tunnel
+from sextant._cluster.bundled.webhook_relay import WebhookRelay
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.other_machines import serve_other_machines
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.concurrency.tasks import first_of
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError, service_unavailable
+from sextant._shared.kube.client import resources
+from sextant._shared.kube.client.endpoint import client_for
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.wire.http.messages import Response, WebSocketResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.selfsigned import self_signed
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.node.net.tunnel import ADDRESS_ANNOTATION
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow
@@ -156,7 +156,7 @@ async def site(tmp_path, monkeypatch):
     async def no_route(_make, host, *_arguments, **_options):
         raise OSError(f"no route to {host}")
 
-    monkeypatch.setattr(_pod_tunnel, "connect", no_route)
+    monkeypatch.setattr(pod_tunnel, "connect", no_route)
     engine, pki = local_engine(tmp_path / "store", SystemClock()), ClusterPKI(tmp_path / "pki", SystemClock())
     tls = ServerTLS(str(pki.server().certificate), str(pki.server().key), str(pki.ca_file))
     authority, key = certificate()
@@ -231,7 +231,7 @@ async def test_the_pods_certificate_is_verified_against_the_ca_bundle(site):
 
 @pytest.mark.parametrize("fault", ["node refuses", "silent"])
 async def test_another_endpoint_is_tried(site, monkeypatch, fault):
-    monkeypatch.setattr(_pod_tunnel, "ATTEMPT_DELAY_SECONDS", 0.05)
+    monkeypatch.setattr(pod_tunnel, "ATTEMPT_DELAY_SECONDS", 0.05)
     site.faults["one"] = fault
     await site.publish(PODS)
     await site.add_webhook()

@@ -12,38 +12,38 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.addons.pipelines.controller import PipelinesConfig
-from sextant.api import hostports
-from sextant.api.hostports import Claim, PortPolicy
-from sextant.api.strategies.config import ConfigMapStrategy
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.objects.allocators import ServiceAllocation
-from sextant.client import resources as r
-from sextant.client.rest import WriteOptions
-from sextant.cluster.bundled.ingress import _gateway_manifests
-from sextant.cluster.bundled.services import COLLECTOR, INFERENCE, ISTIOD
-from sextant.cluster.bundled.switches import switch_parts
-from sextant.cluster.configured_ports import loopback_endpoints
-from sextant.cluster.defaults.config_files import metrics_configuration, telemetry_configuration
-from sextant.cluster.layout import Layout
-from sextant.cluster.port_table import port_table
-from sextant.cluster.ports import LISTENERS
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.systems import BALANCER, SYSTEMS
-from sextant.cluster.upgrade._lost_exemptions import lost_ports
-from sextant.cluster.wiring.controlplane import control_plane_stages
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.registry.server import RegistryConfig
-from sextant.mesh.server.config import MeshConfig
-from sextant.node.dns.server import DNS_PORT
-from sextant.node.lifecycle.shared import PodServices
-from sextant.node.net import holders, localports, portguard, published, tunnel
-from sextant.node.net.boundary import collector_chains
-from sextant.node.net.ownership import Ownership
-from sextant.node.net.portguard import PortGuard
-from sextant.node.pod.dns import DNSSettings
-from sextant.node.services.model import Endpoint, ServicePort, service_ports
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines.controller import PipelinesConfig
+from sextant._cluster.bundled.ingress import _gateway_manifests
+from sextant._cluster.bundled.services import COLLECTOR, INFERENCE, ISTIOD
+from sextant._cluster.bundled.switches import switch_parts
+from sextant._cluster.configured_ports import loopback_endpoints
+from sextant._cluster.defaults.config_files import metrics_configuration, telemetry_configuration
+from sextant._cluster.layout import Layout
+from sextant._cluster.port_table import port_table
+from sextant._cluster.ports import LISTENERS
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.systems import BALANCER, SYSTEMS
+from sextant._cluster.upgrade.lost_exemptions import lost_ports
+from sextant._cluster.wiring.controlplane import control_plane_stages
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.registry.server import RegistryConfig
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._shared.kube.kinds import hostports
+from sextant._shared.kube.kinds.hostports import Claim, PortPolicy
+from sextant._shared.kube.kinds.strategies.config import ConfigMapStrategy
+from sextant._systems.kubernetes.apiserver.objects.allocators import ServiceAllocation
+from sextant._systems.kubernetes.node.dns.server import DNS_PORT
+from sextant._systems.kubernetes.node.lifecycle.shared import PodServices
+from sextant._systems.kubernetes.node.net import holders, localports, portguard, published, tunnel
+from sextant._systems.kubernetes.node.net.boundary import collector_chains
+from sextant._systems.kubernetes.node.net.ownership import Ownership
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._systems.kubernetes.node.pod.dns import DNSSettings
+from sextant._systems.kubernetes.node.services.model import Endpoint, ServicePort, service_ports
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.clusters import CHECKOUT
 from tests.support.waits import becomes
 
@@ -476,25 +476,27 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
     )
     has_number = re.compile(r"[0-9]{4}").search
     not_the_clusters = {
-        "_diagnosis/rules/failed_calls.py": "the usual ports of databases, to which a client has tried to connect",
-        "addons/inference/config.py": "the defaults of `sextant run`, which `up` replaces",
-        "api/hostports.py": "the bound of a range",
-        "apiserver/objects/allocators.py": "the bounds of a range",
-        "cluster/_doctor/trials.py": "ports in network namespaces of its own",
-        "images/building/_network.py": "the default port of a SOCKS proxy",
-        "mesh/generate": "ports in pods",
-        "mesh/inject": "ports in pods",
-        "node/_flows/connections.py": "the bound of a range",
-        "node/net/_docker_resolver.py": "a port in pods",
-        "api/pod_ports.py": "ports in pods",
-        "client/controller": "operators' own ports",
-        "_project": "ports in containers",
-        "dev": "ports in containers",
-        "prometheus/discovery": "other programs' ports",
-        "telemetry/extensions": "off unless configured",
-        "telemetry/kafka": "a broker's port",
-        "telemetry/receivers": "off unless configured, but for OTLP",
-        "wire/grpc/__init__.py": "an example",
+        "_tools/diagnosis/rules/failed_calls.py": (
+            "the usual ports of databases, to which a client has tried to connect"
+        ),
+        "_cluster/addons/inference/config.py": "the defaults of `sextant run`, which `up` replaces",
+        "_shared/kube/kinds/hostports.py": "the bound of a range",
+        "_systems/kubernetes/apiserver/objects/allocators.py": "the bounds of a range",
+        "_cluster/doctor/trials.py": "ports in network namespaces of its own",
+        "_shared/images/building/network.py": "the default port of a SOCKS proxy",
+        "_systems/mesh/generate": "ports in pods",
+        "_systems/mesh/inject": "ports in pods",
+        "_systems/kubernetes/node/flows/connections.py": "the bound of a range",
+        "_systems/kubernetes/node/net/docker_resolver.py": "a port in pods",
+        "_shared/kube/kinds/pod_ports.py": "ports in pods",
+        "_shared/kube/client/controller": "operators' own ports",
+        "_tools/project": "ports in containers",
+        "_tools/dev": "ports in containers",
+        "_shared/promlib/discovery": "other programs' ports",
+        "_systems/collector/extensions": "off unless configured",
+        "_systems/collector/kafka": "a broker's port",
+        "_systems/collector/receivers": "off unless configured, but for OTLP",
+        "_shared/wire/grpc/__init__.py": "an example",
     }
     root, rows = CHECKOUT / "src/sextant", {port for listener in LISTENERS for port in listener.ports}
     ports = {
@@ -505,7 +507,7 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         if has_number(line)
         for groups in literal.findall(line)
     }
-    assert {("node/net/tunnel.py", 8472), ("addons/pipelines/controller.py", 8089)} < ports
+    assert {("_systems/kubernetes/node/net/tunnel.py", 8472), ("_cluster/addons/pipelines/controller.py", 8089)} < ports
     assert {(file, port) for file, port in ports if port not in rows} == set()
 
 

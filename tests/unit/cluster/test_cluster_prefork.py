@@ -7,12 +7,12 @@ from importlib.util import find_spec
 
 import pytest
 
-from sextant.cluster.supervision import forking, prefork
+from sextant._cluster.supervision import forking, prefork
 
 SUPERVISOR = """
 import asyncio, json, mmap, os
 from pathlib import Path
-from sextant.cluster.supervision import forking, prefork
+from sextant._cluster.supervision import forking, prefork
 
 async def look(name):
     os.mkfifo(name)

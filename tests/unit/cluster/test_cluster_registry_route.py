@@ -10,35 +10,35 @@ from dataclasses import dataclass
 import bcrypt
 import pytest
 
-from sextant.addons.pipelines._control_planes import control_planes
-from sextant.api import removed_nodes
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.client.kubeconfig import load_file
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.bundled.registry_route import RegistryRoute
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.registries import offered_registries
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import running
-from sextant.images.content import ContentStore
-from sextant.images.errors import NotFoundError, UnavailableError
-from sextant.images.oci.platform import host_platform
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.access import Access
-from sextant.images.remote.control_planes import ControlPlanes
-from sextant.mesh.inject import image as proxy_image
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.system.records import RecordStore
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.egress import EgressPolicy
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import NO_BODY, Headers, Peer, Request, Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._cluster.addons.pipelines.control_planes import control_planes
+from sextant._cluster.bundled.registry_route import RegistryRoute
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring.registries import offered_registries
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import NotFoundError, UnavailableError
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.access import Access
+from sextant._shared.images.remote.control_planes import ControlPlanes
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.kube.kinds import removed_nodes
+from sextant._shared.wire.egress import EgressPolicy
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import NO_BODY, Headers, Peer, Request, Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.system.records import RecordStore
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.mesh.inject import image as proxy_image
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.registries import serving
 
 pytestmark = pytest.mark.slow
@@ -238,6 +238,6 @@ async def test_builds_policies_and_pipelines_read_through_the_route_without_a_pr
         pushed = await other.push(text="one")
         with pytest.raises(SextantError, match="loopback"):
             await resolve(EgressPolicy())
-        monkeypatch.setattr("sextant.images.remote.http.proxy_for", lambda *_: f"http://127.0.0.1:{site.port}")
+        monkeypatch.setattr("sextant._shared.images.remote.http.proxy_for", lambda *_: f"http://127.0.0.1:{site.port}")
         assert await resolve(None) == pushed.digest
         assert await resolve(EgressPolicy().trusting(f"127.0.0.1:{site.port}")) == pushed.digest

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 
 from sextant import __version__
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision import _handover, _upgrade_journal
-from sextant.cluster.supervision._release_window import PREVIOUS_RELEASE, is_in_window
-from sextant.cluster.supervision._upgrade_journal import Build, Phase
-from sextant.cluster.upgrade import procedure
-from sextant.foundation.errors import SextantError
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.supervision import handover, upgrade_journal
+from sextant._cluster.supervision.release_window import PREVIOUS_RELEASE, is_in_window
+from sextant._cluster.supervision.upgrade_journal import Build, Phase
+from sextant._cluster.upgrade import procedure
+from sextant._shared.foundation.errors import SextantError
 
 
 def files_of(layout):
@@ -40,7 +40,7 @@ def test_a_running_older_release_is_left_alone(tmp_path, monkeypatch, command, f
     layout = last_ran(tmp_path, release)
     monkeypatch.setattr(procedure, "supervisor_pid", lambda _: 7)
     monkeypatch.setattr(procedure, "runs_other_code", lambda _: True)
-    monkeypatch.setattr(_handover, "running_fingerprint", lambda _: "old")
+    monkeypatch.setattr(handover, "running_fingerprint", lambda _: "old")
     before = files_of(layout)
     with pytest.raises(SextantError, match=f"runs {name}.* down .*first.* backup .*the only way back"):
         command(layout, ClusterSettings(), force=force)
@@ -49,18 +49,18 @@ def test_a_running_older_release_is_left_alone(tmp_path, monkeypatch, command, f
 
 def test_the_pods_of_an_older_release_are_not_taken_over_after_its_supervisor_has_ended(tmp_path, monkeypatch):
     layout = last_ran(tmp_path, "0.4.0")
-    _handover.require_no_older_leftovers(layout)
-    monkeypatch.setattr(_handover, "has_running_pods", lambda _: True)
+    handover.require_no_older_leftovers(layout)
+    monkeypatch.setattr(handover, "has_running_pods", lambda _: True)
     with pytest.raises(SextantError, match=r"runs release 0\.4\.0.* down .*first"):
-        _handover.require_no_older_leftovers(layout)
-    _handover.require_no_older_leftovers(last_ran(tmp_path, PREVIOUS_RELEASE))
+        handover.require_no_older_leftovers(layout)
+    handover.require_no_older_leftovers(last_ran(tmp_path, PREVIOUS_RELEASE))
 
 
 @pytest.mark.parametrize("force", [False, True])
 def test_a_stopped_older_release_is_upgraded_without_a_way_back(tmp_path, monkeypatch, force):
     layout = last_ran(tmp_path, "0.4.0")
-    monkeypatch.setattr(_handover._code_copies, "find_copy", lambda *_: tmp_path)
-    _handover.Handover(layout, None).take_office()
-    assert _upgrade_journal.read(layout).phase is Phase.DONE, "a failed trial would go back"
+    monkeypatch.setattr(handover.code_copies, "find_copy", lambda *_: tmp_path)
+    handover.Handover(layout, None).take_office()
+    assert upgrade_journal.read(layout).phase is Phase.DONE, "a failed trial would go back"
     with pytest.raises(SextantError, match=r"came from release 0\.4\.0.*restore a backup"):
         procedure.prepare_rollback(layout, ClusterSettings(), force=force)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.cluster import roles
+from sextant._cluster import roles
 
 
 @pytest.mark.parametrize("role", ["METRICS", "TELEMETRY", "MESH", "INFERENCE", "PIPELINES"])

@@ -1,10 +1,10 @@
 """Which of a member's late writes are set aside."""
 
-from sextant.cluster.ha._set_aside import _writes_in
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest
-from sextant.store.local import local_engine
+from sextant._cluster.ha.set_aside import _writes_in
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.etcd.engine import PutRequest
+from sextant._systems.etcd.local import local_engine
 
 
 async def test_custom_resources_are_kept_whatever_their_group_is_called(tmp_path):

@@ -5,17 +5,17 @@ import json
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.client.lookup import find
-from sextant.client.resources import ResourceType
-from sextant.cluster.layout import Layout
-from sextant.cluster.site_folder import folders
-from sextant.cluster.site_folder.applier import LABEL, ManifestApplier
-from sextant.cluster.site_folder.folders import follow_folder, list_folder, site_problems
-from sextant.cluster.site_folder.image_loader import RETRY_SECONDS, ImageLoader
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.node.cri import CRIError
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._cluster.site_folder import folders
+from sextant._cluster.site_folder.applier import LABEL, ManifestApplier
+from sextant._cluster.site_folder.folders import follow_folder, list_folder, site_problems
+from sextant._cluster.site_folder.image_loader import RETRY_SECONDS, ImageLoader
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._systems.kubernetes.node.cri import CRIError
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import until
 
 pytestmark = pytest.mark.slow

@@ -6,21 +6,21 @@ import json
 
 import pytest
 
-from sextant.cluster._capture import revocations
-from sextant.cluster._stores import missing_volumes, record_restored
-from sextant.cluster.ha import shared_keys
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.snapshots import revisions
-from sextant.cluster.snapshots.catalog import SnapshotError
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.snapshots.saving import Contents, save_snapshot
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.foundation.trees import remove_tree
-from sextant.mesh.ca import authority
-from sextant.store.engine import PutRequest
-from sextant.store.local import local_engine
+from sextant._cluster.capture import revocations
+from sextant._cluster.ha import shared_keys
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.snapshots import revisions
+from sextant._cluster.snapshots.catalog import SnapshotError
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.snapshots.saving import Contents, save_snapshot
+from sextant._cluster.stores import missing_volumes, record_restored
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.etcd.engine import PutRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.mesh.ca import authority
 from tests.unit.cluster.test_cluster_snapshots import cluster, fill, no_containers, without_syncfs  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.slow

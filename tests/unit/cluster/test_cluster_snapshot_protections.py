@@ -5,12 +5,12 @@ import json
 
 import pytest
 
-from sextant.apiserver.persistence.ciphers import read_encryption_config
-from sextant.cluster.layout import Layout
-from sextant.cluster.snapshots.catalog import SnapshotError
-from sextant.cluster.snapshots.restoring import restore_snapshot
-from sextant.cluster.snapshots.saving import Contents, save_snapshot
-from sextant.foundation.trees import remove_path
+from sextant._cluster.layout import Layout
+from sextant._cluster.snapshots.catalog import SnapshotError
+from sextant._cluster.snapshots.restoring import restore_snapshot
+from sextant._cluster.snapshots.saving import Contents, save_snapshot
+from sextant._shared.foundation.files.trees import remove_path
+from sextant._systems.kubernetes.apiserver.persistence.ciphers import read_encryption_config
 from tests.unit.cli.test_cli_backup_defaults import LEFT_OUT, store
 from tests.unit.cluster.test_cluster_snapshots import cluster, no_containers, without_syncfs  # noqa: F401 - a fixture
 

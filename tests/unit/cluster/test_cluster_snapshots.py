@@ -17,31 +17,31 @@ from pathlib import Path
 import click
 import pytest
 
-from sextant.apimachinery.meta import parse_rfc3339
-from sextant.apiserver.history.archive import Archive
-from sextant.apiserver.history.config import HistoryConfig
-from sextant.cli.commands.snapshot import snapshot as command
-from sextant.cluster import sparse_tar
-from sextant.cluster._capture import copying
-from sextant.cluster.layout import Layout
-from sextant.cluster.sdnotify import Notifier
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cluster.snapshots import restoring, revisions
-from sextant.cluster.snapshots.catalog import SnapshotError, delete_snapshot, read_manifest, snapshot_names
-from sextant.cluster.snapshots.restoring import finish_restore, restore_snapshot
-from sextant.cluster.snapshots.saving import Contents, save_snapshot
-from sextant.cluster.snapshots.transfer import export_snapshot, import_snapshot
-from sextant.cluster.supervision import backups, orphans, pausing
-from sextant.cluster.supervision.snapshot_lock import locked
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.files import LockFile
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.foundation.trees import remove_tree
-from sextant.images.content import ContentStore
-from sextant.runtime._containerd.records import Records
-from sextant.store.engine import PutRequest
-from sextant.store.local import local_engine
+from sextant._cluster import sparse_tar
+from sextant._cluster.capture import copying
+from sextant._cluster.layout import Layout
+from sextant._cluster.sdnotify import Notifier
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
+from sextant._cluster.snapshots import restoring, revisions
+from sextant._cluster.snapshots.catalog import SnapshotError, delete_snapshot, read_manifest, snapshot_names
+from sextant._cluster.snapshots.restoring import finish_restore, restore_snapshot
+from sextant._cluster.snapshots.saving import Contents, save_snapshot
+from sextant._cluster.snapshots.transfer import export_snapshot, import_snapshot
+from sextant._cluster.supervision import backups, orphans, pausing
+from sextant._cluster.supervision.snapshot_lock import locked
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files.atomic import LockFile
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.content import ContentStore
+from sextant._shared.kube.apimachinery.meta import parse_rfc3339
+from sextant._systems.containers.runtime.containerd.records import Records
+from sextant._systems.etcd.engine import PutRequest
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.history.archive import Archive
+from sextant._systems.kubernetes.apiserver.history.config import HistoryConfig
+from sextant._tools.cli.commands.snapshot import snapshot as command
 from tests.support.archives import write_earlier_archive
 from tests.support.cli_runner import CliRunner
 

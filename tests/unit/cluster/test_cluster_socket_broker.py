@@ -11,19 +11,19 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster import outbound
-from sextant.cluster.layout import Layout
-from sextant.cluster.rootless import _socket_broker
-from sextant.cluster.rootless._socket_broker import SocketBroker
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import host_checks
-from sextant.cluster.supervision.startup import parts_of
-from sextant.foundation._unix_sockets import short_address
-from sextant.foundation.lifecycle import running
-from sextant.node.net.routes import Route
-from sextant.wire import _pod_network
-from sextant.wire._pod_network import POD_NETWORK_VARIABLE
-from sextant.wire.dialer import connect
+from sextant._cluster import outbound
+from sextant._cluster.layout import Layout
+from sextant._cluster.rootless import socket_broker
+from sextant._cluster.rootless.socket_broker import SocketBroker
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision import host_checks
+from sextant._cluster.supervision.startup import parts_of
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.unix_sockets import short_address
+from sextant._shared.wire import pod_network
+from sextant._shared.wire.dialer import connect
+from sextant._shared.wire.pod_network import POD_NETWORK_VARIABLE
+from sextant._systems.kubernetes.node.net.routes import Route
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
@@ -84,7 +84,7 @@ async def test_without_a_broker_the_hosts_network_is_not_tried(path, pod, addres
 
 async def test_a_hung_broker_times_out_and_its_successor_serves(path, pod, monkeypatch):
     with socket.socket(socket.AF_UNIX) as hung, short_address(path) as address, monkeypatch.context() as patch:
-        patch.setattr(_pod_network, "ANSWER_SECONDS", 0.01)
+        patch.setattr(pod_network, "ANSWER_SECONDS", 0.01)
         hung.bind(address)
         hung.listen()
         with pytest.raises(OSError, match="no answer"):
@@ -119,7 +119,7 @@ async def test_an_invalid_setting_dials_nothing(pod, monkeypatch, setting):
 @pytest.mark.parametrize(("user", "has_node"), [(1000, True), (1000, False), (0, True)])
 def test_only_the_systems_outside_a_rootless_node_use_the_broker(tmp_path, monkeypatch, user, has_node):
     monkeypatch.setattr(os, "geteuid", lambda: user)
-    monkeypatch.setattr(_socket_broker, "read_routes", list)
+    monkeypatch.setattr(socket_broker, "read_routes", list)
     layout, settings = Layout(tmp_path).create(), ClusterSettings(node=has_node, service_cidr="10.50.0.0/20")
     save_settings(layout, settings)
     parts = parts_of(layout, settings)
@@ -139,23 +139,23 @@ def test_only_the_systems_outside_a_rootless_node_use_the_broker(tmp_path, monke
 )
 def test_a_network_of_the_machine_stays_reachable(tmp_path, monkeypatch, network, link, brokered):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    for module in (_socket_broker, host_checks):
+    for module in (socket_broker, host_checks):
         monkeypatch.setattr(module, "read_routes", lambda: [Route(IPv4Network(network), link)])
     layout, settings = Layout(tmp_path), ClusterSettings(node=True)
-    setting = _socket_broker.pod_network_environment(layout, settings).get(POD_NETWORK_VARIABLE)
+    setting = socket_broker.pod_network_environment(layout, settings).get(POD_NETWORK_VARIABLE)
     assert setting == (brokered and f"{brokered}={layout.pod_network_socket}")
     assert (POD_NETWORK_VARIABLE in str(host_checks.host_conflicts(layout, settings))) is (link != "sextant0")
 
 
 def test_an_external_store_inside_the_ranges_is_dialed_on_the_machines_network(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    monkeypatch.setattr(_socket_broker, "read_routes", list)
+    monkeypatch.setattr(socket_broker, "read_routes", list)
     store = "etcd://localhost:2379,https://10.96.3.4:2379,[::1]:2379?ca=/ca.pem"
     settings = ClusterSettings(node=True, pod_cidr="127.0.0.0/24", store=store)
-    environment = _socket_broker.pod_network_environment(Layout(tmp_path), settings)
+    environment = socket_broker.pod_network_environment(Layout(tmp_path), settings)
     monkeypatch.setenv(POD_NETWORK_VARIABLE, environment[POD_NETWORK_VARIABLE])
     addresses = ["127.0.0.1", "127.0.0.2", "10.96.3.4", "10.96.3.5"]
-    assert list(filter(_pod_network.pod_route, addresses)) == ["127.0.0.2", "10.96.3.5"]
+    assert list(filter(pod_network.pod_route, addresses)) == ["127.0.0.2", "10.96.3.5"]
 
 
 def test_the_variable_is_saved_with_the_cluster(tmp_path, monkeypatch):

@@ -18,40 +18,40 @@ import msgspec
 import pytest
 from cryptography import x509
 
-from sextant.addons.pipelines.controller import PipelinesConfig
-from sextant.apiserver.pki.cluster import ClockBehindError, ClusterPKI
-from sextant.cli.main import cli
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_file
-from sextant.cluster import _shutdown
-from sextant.cluster._capture.tar_trees import add_changing
-from sextant.cluster.defaults.config_files import ALERTS_FILE, write_default_retention
-from sextant.cluster.ha.certificates import EtcdPKI
-from sextant.cluster.ha.member import Member, save_member
-from sextant.cluster.ha.member_lifecycle import renew_certificates
-from sextant.cluster.layout import Layout
-from sextant.cluster.rootless.node import _relaying_notifications
-from sextant.cluster.sdnotify import Notifier
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import backup_schedule, systemd
-from sextant.cluster.supervision.maintenance import rotate_log
-from sextant.cluster.supervision.notification import ReadySocket
-from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
-from sextant.cluster.wiring.identity import ensure_identity, keep_identity
-from sextant.cluster.wiring.nodeconfig import own_cgroup
-from sextant.cluster.wiring.validity import certificates, validity_problem
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.config import read_mapping
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import running
-from sextant.foundation.timesync import is_confirmed
-from sextant.images.registry.server import RegistryConfig
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._cluster import shutdown
+from sextant._cluster.addons.pipelines.controller import PipelinesConfig
+from sextant._cluster.capture.tar_trees import add_changing
+from sextant._cluster.defaults.config_files import ALERTS_FILE, write_default_retention
+from sextant._cluster.ha.certificates import EtcdPKI
+from sextant._cluster.ha.member import Member, save_member
+from sextant._cluster.ha.member_lifecycle import renew_certificates
+from sextant._cluster.layout import Layout
+from sextant._cluster.rootless.node import _relaying_notifications
+from sextant._cluster.sdnotify import Notifier
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision import backup_schedule, systemd
+from sextant._cluster.supervision.maintenance import rotate_log
+from sextant._cluster.supervision.notification import ReadySocket
+from sextant._cluster.supervision.process_status import Phase, load_states
+from sextant._cluster.supervision.supervisor import ProcessSpec, Supervisor
+from sextant._cluster.wiring.identity import ensure_identity, keep_identity
+from sextant._cluster.wiring.nodeconfig import own_cgroup
+from sextant._cluster.wiring.validity import certificates, validity_problem
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.config import read_mapping
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.linux.timesync import is_confirmed
+from sextant._shared.images.registry.server import RegistryConfig
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClockBehindError, ClusterPKI
+from sextant._tools.cli.main import cli
+from sextant._tools.testkit.ports import free_port
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import Cluster
 from tests.support.demos import assert_shown
@@ -73,7 +73,7 @@ async def test_a_hung_system_logs_its_stacks_and_is_started_again(tmp_path):
         "--data-dir",
         str(tmp_path / "store"),
     ]
-    part, clock = ProcessSpec("store", words, tmp_path / "store.log"), VirtualClock()
+    part, clock = ProcessSpec("store", words, tmp_path / "_systems.etcd.log"), VirtualClock()
     supervisor = Supervisor([part], clock, tmp_path / "parts.json")
     async with asyncio.timeout(100), asyncio.TaskGroup() as group:
         ready = asyncio.Event()
@@ -137,17 +137,17 @@ def test_the_watchdog_is_armed_only_after_the_start(tmp_path):
 @pytest.mark.parametrize("text", ["evictionHart: {}", "{"])
 def test_down_goes_on_despite_a_mistake_in_the_kubelet_configuration(tmp_path, capsys, text):
     (tmp_path / "kubelet.yaml").write_text(text)
-    assert _shutdown._pods_cgroup(Layout(tmp_path)) == f"{own_cgroup(Layout(tmp_path))}/kubepods"
+    assert shutdown._pods_cgroup(Layout(tmp_path)) == f"{own_cgroup(Layout(tmp_path))}/kubepods"
     assert "kubelet.yaml" in capsys.readouterr().err
 
 
 def test_down_lifts_the_limits_of_a_cgroup_that_is_not_its_own(tmp_path, monkeypatch):
-    monkeypatch.setattr(_shutdown, "is_in_user_namespace", lambda: False)
+    monkeypatch.setattr(shutdown, "is_in_user_namespace", lambda: False)
     (tmp_path / "cgroup.controllers").write_text("memory pids")
     (group := tmp_path / "kubepods").mkdir()
     for name in ("memory.max", "pids.max"):
         (group / name).write_text("100")
-    _shutdown._release_cgroups(Layout(tmp_path), CgroupTree(tmp_path), "/kubepods")
+    shutdown._release_cgroups(Layout(tmp_path), CgroupTree(tmp_path), "/kubepods")
     assert {file.read_text() for file in group.iterdir()} == {"max"}
 
 
@@ -185,7 +185,9 @@ def test_a_cluster_created_while_the_clock_was_ahead_can_start(tmp_path, monkeyp
     ahead = ClusterPKI(layout.pki, VirtualClock(now + 900 * DAY))
     ahead.ensure()
     ahead.front_proxy_client()
-    monkeypatch.setattr("sextant.apiserver.pki.cluster.is_confirmed", lambda _now: remedy == "time service")
+    monkeypatch.setattr(
+        "sextant._systems.kubernetes.apiserver.pki.cluster.is_confirmed", lambda _now: remedy == "time service"
+    )
     if remedy == "rotate-ca":
         assert sextant("certs", "rotate-ca", "--data-dir", tmp_path).exit_code == 0
     key = ensure_identity(layout, settings).authority().key_pem
@@ -208,9 +210,9 @@ async def test_a_running_cluster_dates_its_authority_anew_once_ntp_has_set_the_c
         state.now, state.is_confirmed = steps.pop(0)
 
     clock = SimpleNamespace(now=lambda: state.now, sleep=sleep)
-    monkeypatch.setattr("sextant.cluster.wiring.identity.SystemClock", lambda: clock)
+    monkeypatch.setattr("sextant._cluster.wiring.identity.SystemClock", lambda: clock)
     monkeypatch.setattr(signal, "raise_signal", signals.append)
-    for module in ("apiserver.pki.cluster", "cluster.wiring.identity"):
+    for module in ("_systems.kubernetes.apiserver.pki.cluster", "_cluster.wiring.identity"):
         monkeypatch.setattr(f"sextant.{module}.is_confirmed", lambda _now: state.is_confirmed, raising=False)
     ensure_identity(layout, settings)
     with pytest.raises(asyncio.CancelledError):
@@ -239,7 +241,7 @@ def test_a_rotation_dates_etcds_authority_anew(tmp_path, monkeypatch):
     now = SystemClock().now()
     layout = etcd_member_made_ahead(tmp_path, now + 900 * DAY)
     key = (layout.etcd_pki / "ca.key").read_bytes()
-    monkeypatch.setattr("sextant.apiserver.pki.cluster.is_confirmed", lambda _now: False)
+    monkeypatch.setattr("sextant._systems.kubernetes.apiserver.pki.cluster.is_confirmed", lambda _now: False)
     assert sextant("certs", "rotate-ca", "--data-dir", tmp_path).exit_code == 0
     assert valid_for_etcd(layout, now) == [True] * 3
     assert (layout.etcd_pki / "ca.key").read_bytes() == key  # the other members still trust this one
@@ -256,7 +258,7 @@ async def test_a_running_member_dates_etcds_authority_anew_once_ntp_has_set_the_
             raise asyncio.CancelledError
         state.now, state.is_confirmed = steps.pop(0)
 
-    for module in ("apiserver.pki.cluster", "cluster.ha.member_lifecycle"):
+    for module in ("_systems.kubernetes.apiserver.pki.cluster", "_cluster.ha.member_lifecycle"):
         monkeypatch.setattr(f"sextant.{module}.is_confirmed", lambda _now: state.is_confirmed, raising=False)
     clock = SimpleNamespace(now=lambda: state.now, sleep=sleep)
     with pytest.raises(asyncio.CancelledError):
@@ -443,7 +445,7 @@ async def test_a_clone_on_another_machine_deletes_none_of_the_originals_backups(
 
     monkeypatch.setattr(backup_schedule, "_back_up", back_up)
     monkeypatch.setattr(backup_schedule, "least_free_bytes", lambda *_: 0)
-    monkeypatch.setattr("sextant.cluster.offsite._machine.ROOT", tmp_path)
+    monkeypatch.setattr("sextant._cluster.offsite.machine.ROOT", tmp_path)
     originals = await back_up_on(MACHINE, 0, 24)
     left = await back_up_on(MACHINE | changes, 48, 72, 96)
     assert (len(left & originals), len(left - originals)) == (2 if is_clone else 0, 2)

@@ -13,17 +13,17 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cluster._capture.tar_trees import add_changing
-from sextant.cluster.layout import Layout
-from sextant.cluster.sdnotify import DUMP_SIGNAL
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import backup_schedule
-from sextant.cluster.supervision.startup import parts_of
-from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec
-from sextant.foundation import scratch
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.trees import remove_tree
+from sextant._cluster.capture.tar_trees import add_changing
+from sextant._cluster.layout import Layout
+from sextant._cluster.sdnotify import DUMP_SIGNAL
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision import backup_schedule
+from sextant._cluster.supervision.startup import parts_of
+from sextant._cluster.supervision.supervisor import START_SECONDS, ProcessSpec
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files import scratch
+from sextant._shared.foundation.files.trees import remove_tree
 from tests.support.archives import write_earlier_archive
 
 

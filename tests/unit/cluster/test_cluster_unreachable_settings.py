@@ -4,20 +4,20 @@ import sys
 
 import pytest
 
-from sextant.apiserver.history.config import read_history_config
-from sextant.cli.main import main
-from sextant.cluster import outbound
-from sextant.cluster.confinement.profile import load_overrides, profile_of
-from sextant.cluster.defaults.config_files import write_default_retention
-from sextant.cluster.layout import Layout
-from sextant.cluster.nodes.members import FurtherNode, write_node
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision.backup_schedule import backup_metrics, read_schedule
-from sextant.cluster.supervision.preflight import require_valid_files
-from sextant.cluster.systems import systems
-from sextant.cluster.wiring import nodeconfig
-from sextant.foundation.config import ConfigError
-from sextant.images.remote.hosts import hosts_of
+from sextant._cluster import outbound
+from sextant._cluster.confinement.profile import load_overrides, profile_of
+from sextant._cluster.defaults.config_files import write_default_retention
+from sextant._cluster.layout import Layout
+from sextant._cluster.nodes.members import FurtherNode, write_node
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision.backup_schedule import backup_metrics, read_schedule
+from sextant._cluster.supervision.preflight import require_valid_files
+from sextant._cluster.systems import systems
+from sextant._cluster.wiring import nodeconfig
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.images.remote.hosts import hosts_of
+from sextant._systems.kubernetes.apiserver.history.config import read_history_config
+from sextant._tools.cli.main import main
 from tests.support.other_user import locked_out_of, public_folder
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="a node needs Linux")]

@@ -10,21 +10,21 @@ from unittest.mock import Mock
 import click
 import pytest
 
-from sextant.cluster.defaults import config_files
-from sextant.cluster.ha.membership import Peer, PeerStatus
-from sextant.cluster.ha.report import Report
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import _code_copies, _deferred_check, backups
-from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
-from sextant.cluster.upgrade import _affected, checks, containers, launchers, procedure
-from sextant.cluster.upgrade.checks import endangers_quorum
-from sextant.cluster.upgrade.launchers import Detached
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.foundation.errors import SextantError
-from sextant.foundation.fingerprints import package_fingerprint
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
+from sextant._cluster.defaults import config_files
+from sextant._cluster.ha.membership import Peer, PeerStatus
+from sextant._cluster.ha.report import Report
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.supervision import backups, code_copies, deferred_check
+from sextant._cluster.supervision.upgrade_journal import Build, Journal, Phase, Plan
+from sextant._cluster.upgrade import affected, checks, containers, launchers, procedure
+from sextant._cluster.upgrade.checks import endangers_quorum
+from sextant._cluster.upgrade.launchers import Detached
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.fingerprints import package_fingerprint
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
 
 
 def test_a_source_tree_is_identified_by_its_files_but_not_their_bytecode(tmp_path):
@@ -86,10 +86,10 @@ def test_the_copy_is_what_is_imported_and_counts_after_a_reboot_only_if_synced(t
     layout = Layout(tmp_path).create()
     program = f"""
 import pathlib
-from sextant.cluster.defaults import config_files
-from sextant.cluster.supervision._code_copies import Layout, run_from_copy
+from sextant._cluster.defaults import config_files
+from sextant._cluster.supervision.code_copies import Layout, run_from_copy
 run_from_copy(Layout(pathlib.Path({str(tmp_path)!r})))
-from sextant.cluster import sdnotify
+from sextant._cluster import sdnotify
 print(config_files.ALERTS_FILE, sdnotify.__file__)
 """
     monkeypatch.setenv("SEXTANT_PRIVATE_COPY", "1")
@@ -97,13 +97,13 @@ print(config_files.ALERTS_FILE, sdnotify.__file__)
     [copy] = (layout.run / "code").iterdir()
     assert [Path(path).is_relative_to(copy) for path in paths] == [True, True]
     (tmp_path / "boot").write_text("another")
-    monkeypatch.setattr(_code_copies, "syncfs", Mock())
+    monkeypatch.setattr(code_copies, "syncfs", Mock())
     for expected in (None, copy):
         with monkeypatch.context() as rebooted:
-            rebooted.setattr(_code_copies, "BOOT_ID", tmp_path / "boot")
-            assert _code_copies.find_copy(layout, copy.name) == expected
-        _code_copies.sync_copies(layout)
-    _code_copies.remove_copies(layout, keep=())
+            rebooted.setattr(code_copies, "BOOT_ID", tmp_path / "boot")
+            assert code_copies.find_copy(layout, copy.name) == expected
+        code_copies.sync_copies(layout)
+    code_copies.remove_copies(layout, keep=())
     assert not copy.exists()
 
 
@@ -129,7 +129,7 @@ def test_the_upgrade_of_a_stopped_cluster_says_what_it_has_not_checked(tmp_path,
     for _ in range(2):
         assert procedure.upgrade_machine(layout, ClusterSettings(), force=False) == 0
         assert "were not looked for" in capsys.readouterr().err
-        assert _deferred_check.is_pending(layout)
+        assert deferred_check.is_pending(layout)
         save_settings(layout, ClusterSettings())  # as a failed start does
 
 
@@ -165,8 +165,8 @@ def test_force_overrides_only_the_guess_that_the_container_ends(tmp_path, monkey
 def test_an_api_server_that_is_down_does_not_keep_an_upgrade_from_mending_it(tmp_path, monkeypatch, hangs):
     layout = Layout(tmp_path).create()
     warnings = []
-    monkeypatch.setattr(_affected, "report_warning", warnings.append)
-    monkeypatch.setattr(_affected, "_ANSWER_SECONDS", 0.2 if hangs else 60)
+    monkeypatch.setattr(affected, "report_warning", warnings.append)
+    monkeypatch.setattr(affected, "_ANSWER_SECONDS", 0.2 if hangs else 60)
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
         if hangs:
@@ -174,7 +174,7 @@ def test_an_api_server_that_is_down_does_not_keep_an_upgrade_from_mending_it(tmp
         settings = ClusterSettings(port=server.getsockname()[1], node=False)
         save_settings(layout, settings)
         ensure_identity(layout, settings)
-        effects = _affected.report_affected(layout, settings)
+        effects = affected.report_affected(layout, settings)
     assert "not checked whether the upgrade affects exemptions from the port policy" in warnings[0]
     assert not effects.stops_mesh
 

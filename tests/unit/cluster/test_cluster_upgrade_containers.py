@@ -11,10 +11,10 @@ pytestmark = pytest.mark.ci
 CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SUPERVISOR = """
 import os, pathlib, sys, time
-from sextant.cluster.layout import Layout
-from sextant.cluster.upgrade.launchers import launcher_of
-from sextant.cluster.upgrade.procedure import _require_lasting_container
-from sextant.foundation.errors import SextantError
+from sextant._cluster.layout import Layout
+from sextant._cluster.upgrade.launchers import launcher_of
+from sextant._cluster.upgrade.procedure import _require_lasting_container
+from sextant._shared.foundation.errors import SextantError
 time.sleep(0.2)  # the script reaches its next command
 pid = int(sys.argv[1]) if sys.argv[1:] else os.getpid()
 try:

@@ -9,15 +9,15 @@ import sys
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision import _handover, _trial, _upgrade_journal
-from sextant.cluster.supervision._handover import upgrade_notice
-from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
-from sextant.cluster.supervision.process_status import ProcessState, save_states
-from sextant.cluster.upgrade import _worker
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.supervision import handover, trial, upgrade_journal
+from sextant._cluster.supervision.handover import upgrade_notice
+from sextant._cluster.supervision.process_status import ProcessState, save_states
+from sextant._cluster.supervision.upgrade_journal import Build, Journal, Phase, Plan
+from sextant._cluster.upgrade import worker
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
 
 FIRST, OLD, NEW = (Build(name, "9.1", sys.executable) for name in ("first", "old", "new"))
 PLAN = Plan(OLD, NEW, "new", earlier=FIRST)
@@ -38,8 +38,8 @@ class Machine:
         self.working = working
         self.running = OLD
         (self.layout.run / "code/old/sextant").mkdir(parents=True)
-        _upgrade_journal.begin(self.layout, Plan(FIRST, OLD, "old"))
-        _upgrade_journal.advance(self.layout, Phase.SWITCHING, Phase.DONE)
+        upgrade_journal.begin(self.layout, Plan(FIRST, OLD, "old"))
+        upgrade_journal.advance(self.layout, Phase.SWITCHING, Phase.DONE)
         self.faults = faults
 
     def effect(self):
@@ -86,10 +86,10 @@ def upgrade(root, faults, working):
         patch.setattr(os, "fsync", lambda _descriptor: machine.effect())
         for name in ("unlink", "replace"):
             patch.setattr(os, name, interruptible(getattr(os, name)))
-        machine.attempt(lambda: _upgrade_journal.begin(machine.layout, PLAN))
-        while not machine.attempt(lambda: _worker.carry_out(machine.layout, machine)):
-            assert _upgrade_journal.read(machine.layout).wanted in (OLD, NEW)
-    journal = _upgrade_journal.read(machine.layout)
+        machine.attempt(lambda: upgrade_journal.begin(machine.layout, PLAN))
+        while not machine.attempt(lambda: worker.carry_out(machine.layout, machine)):
+            assert upgrade_journal.read(machine.layout).wanted in (OLD, NEW)
+    journal = upgrade_journal.read(machine.layout)
     assert journal.is_finished
     assert machine.running == journal.wanted
     assert machine.running in working
@@ -116,8 +116,8 @@ def test_one_build_runs_after_several_faults(tmp_path, seed):
 
 def test_without_a_copy_the_new_build_stays_and_status_says_why(tmp_path):
     machine = Machine(tmp_path, {}, working=())
-    _upgrade_journal.begin(machine.layout, Plan(Build(), NEW, "new"))
-    _worker.carry_out(machine.layout, machine)
+    upgrade_journal.begin(machine.layout, Plan(Build(), NEW, "new"))
+    worker.carry_out(machine.layout, machine)
     assert machine.running == NEW
     assert upgrade_notice(machine.layout) == "the change to 9.1 (build new) has failed: not ready"
 
@@ -129,30 +129,30 @@ def test_a_forced_restart_keeps_the_way_back_and_a_rollback_uses_it_up():
 
 def test_a_journal_of_a_later_version_is_reported_and_not_carried_out(tmp_path):
     layout = Layout(tmp_path).create()
-    _upgrade_journal.begin(layout, Plan(OLD, NEW, "new", version=2))
-    assert not _upgrade_journal.is_under_way(layout)
+    upgrade_journal.begin(layout, Plan(OLD, NEW, "new", version=2))
+    assert not upgrade_journal.is_under_way(layout)
     assert "switching.json" in upgrade_notice(layout)
 
 
 def test_a_failed_upgrade_whose_cause_was_mended_is_done(tmp_path):
     layout = Layout(tmp_path).create()
-    _upgrade_journal.record(layout, PLAN, Phase.FAILED)
-    _upgrade_journal.advance(layout, Phase.FAILED, Phase.DONE)
-    assert _upgrade_journal.read(layout) == Journal(Phase.DONE, PLAN)
+    upgrade_journal.record(layout, PLAN, Phase.FAILED)
+    upgrade_journal.advance(layout, Phase.FAILED, Phase.DONE)
+    assert upgrade_journal.read(layout) == Journal(Phase.DONE, PLAN)
 
 
 @pytest.mark.parametrize(("failing", "outcome"), [("control-plane", Phase.RETURNED), ("metrics", Phase.DONE)])
 async def test_a_trial_goes_back_to_the_last_build_that_started(tmp_path, monkeypatch, failing, outcome):
-    monkeypatch.setattr(_trial, "_POLL_SECONDS", 0.01)
+    monkeypatch.setattr(trial, "_POLL_SECONDS", 0.01)
     layout = Machine(tmp_path, {}, working=()).layout
-    _upgrade_journal.record(layout, PLAN, Phase.TRIAL)
-    _handover._record_installation(layout)
-    assert not _upgrade_journal.is_under_way(layout)
+    upgrade_journal.record(layout, PLAN, Phase.TRIAL)
+    handover._record_installation(layout)
+    assert not upgrade_journal.is_under_way(layout)
     save_states(layout.parts_file, [ProcessState(failing, restarts=3)])
     has_started = asyncio.Event()
     is_paused = asyncio.Event()
     if outcome is Phase.DONE:
         asyncio.get_running_loop().call_later(0.1, has_started.set)
-    await _trial.judge(layout, ClusterSettings(), has_started, is_paused.set, SystemClock())
-    journal = _upgrade_journal.read(layout)
+    await trial.judge(layout, ClusterSettings(), has_started, is_paused.set, SystemClock())
+    journal = upgrade_journal.read(layout)
     assert (journal.phase, journal.plan.old, is_paused.is_set()) == (outcome, OLD, outcome is Phase.RETURNED)

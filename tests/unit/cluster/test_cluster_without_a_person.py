@@ -7,26 +7,26 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from sextant.apiserver.history._interruptions import mark_open
-from sextant.apiserver.history.archive import Archive
-from sextant.client.kubeconfig import load_file
-from sextant.cluster import outbound
-from sextant.cluster._merged_kubeconfigs import renew_merged
-from sextant.cluster._optional_files import ignored_files
-from sextant.cluster._stores import missing_stores, record_stores
-from sextant.cluster.alertmanager import runner
-from sextant.cluster.ha.programs import TUNABLE
-from sextant.cluster.kubeconfig_merge import merge_cluster
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision._disabled_features import alert_of_missing_metrics
-from sextant.cluster.supervision.process_status import ProcessState, save_states
-from sextant.cluster.upgrade._restart import change_that_ends_pods
-from sextant.cluster.wiring import controlplane
-from sextant.cluster.wiring.identity import ensure_identity
-from sextant.cluster.wiring.nodeconfig import node_config
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.client import HttpClient
+from sextant._cluster import outbound
+from sextant._cluster.alertmanager import runner
+from sextant._cluster.ha.programs import TUNABLE
+from sextant._cluster.kubeconfig_merge import merge_cluster
+from sextant._cluster.layout import Layout
+from sextant._cluster.merged_kubeconfigs import renew_merged
+from sextant._cluster.optional_files import ignored_files
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.stores import missing_stores, record_stores
+from sextant._cluster.supervision.disabled_features import alert_of_missing_metrics
+from sextant._cluster.supervision.process_status import ProcessState, save_states
+from sextant._cluster.upgrade.restart import change_that_ends_pods
+from sextant._cluster.wiring import controlplane
+from sextant._cluster.wiring.identity import ensure_identity
+from sextant._cluster.wiring.nodeconfig import node_config
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.kubeconfig import load_file
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.kubernetes.apiserver.history.archive import Archive
+from sextant._systems.kubernetes.apiserver.history.interruptions import mark_open
 
 
 @pytest.fixture

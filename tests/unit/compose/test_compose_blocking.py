@@ -7,12 +7,12 @@ import threading
 
 import pytest
 
-from sextant._compose.cluster.blocking import BlockingSession, Feed
-from sextant._compose.cluster.session import Session
-from sextant._compose.errors import RefusalError
-from sextant._compose.settings import Settings
-from sextant._compose.signals import handling
-from sextant._compose.threads import Background
+from sextant._tools.compose.cluster.blocking import BlockingSession, Feed
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.settings import Settings
+from sextant._tools.compose.signals import handling
+from sextant._tools.compose.threads import Background
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant._compose.builder import _refuse_names_of_buildkit
-from sextant._docker.buildkit.programs import IMAGE
-from sextant._project.errors import DevError
+from sextant._systems.containers.docker.buildkit.programs import IMAGE
+from sextant._tools.compose.builder import _refuse_names_of_buildkit
+from sextant._tools.project.errors import DevError
 
 
 @pytest.mark.parametrize("name", [IMAGE, f"index.docker.io/{IMAGE}", "moby/buildkit:v9.0.0"])

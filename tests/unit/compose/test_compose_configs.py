@@ -9,22 +9,22 @@ import sys
 
 import pytest
 
-from sextant._compose.configs import security
-from sextant._compose.configs.approval import approve
-from sextant._compose.configs.planning import plan_project
-from sextant._compose.configs.plans import Names, Place
-from sextant._compose.definition import Choice, load_definition
-from sextant._compose.engine.client import EngineError
-from sextant._docker.model.config import parse_create
-from sextant._docker.model.decoding import convert
-from sextant._docker.model.extension import ContainerExtension, shown
-from sextant._docker.networks.network import NetworkRequest, new_network
-from sextant._project.containers.demands import refuse_unmet
-from sextant._project.errors import DevError
-from sextant._project.trust.approval import Trust
-from sextant._project.workloads.completion import complete
-from sextant._project.workloads.requirements import require_demands
-from sextant._project.workloads.translation import translate_model
+from sextant._systems.containers.docker.model.config import parse_create
+from sextant._systems.containers.docker.model.decoding import convert
+from sextant._systems.containers.docker.model.extension import ContainerExtension, shown
+from sextant._systems.containers.docker.networks.network import NetworkRequest, new_network
+from sextant._tools.compose.configs import security
+from sextant._tools.compose.configs.approval import approve
+from sextant._tools.compose.configs.planning import plan_project
+from sextant._tools.compose.configs.plans import Names, Place
+from sextant._tools.compose.definition import Choice, load_definition
+from sextant._tools.compose.engine.client import EngineError
+from sextant._tools.project.containers.demands import refuse_unmet
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.workloads.completion import complete
+from sextant._tools.project.workloads.requirements import require_demands
+from sextant._tools.project.workloads.translation import translate_model
 
 SERVER = "https://127.0.0.1:6443"
 UNATTENDED, STRICT, YES = Trust(), Trust(is_strict=True), Trust(approves_all=True)
@@ -310,9 +310,12 @@ def test_the_hash_follows_only_what_a_container_is_made_of(project):
 
 
 def test_an_unchanged_up_imports_nothing_slow():
-    script = "import sys, sextant._compose.commands.up, sextant._compose.convergence.creation; print(*sys.modules)"
+    script = "import sys, sextant._tools.compose.commands.up, sextant._tools.compose.convergence.creation\n"
+    script += "print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-    assert not {"asyncio", "ssl", "msgspec", "sextant.client", "sextant.wire"}.intersection(modules)
+    assert not {"asyncio", "ssl", "msgspec", "sextant._shared.kube.client", "sextant._shared.wire"}.intersection(
+        modules
+    )
 
 
 @pytest.mark.parametrize(

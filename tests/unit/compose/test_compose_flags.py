@@ -5,10 +5,10 @@ from typing import Annotated
 
 import pytest
 
-from sextant._compose.errors import RefusalError
-from sextant._compose.flags import Flag, declaration_of, refuse_excluded_flags
-from sextant.cli._compose.parsing import Verb
-from sextant.cli._compose.syntax import compose
+from sextant._tools.cli.compose.parsing import Verb
+from sextant._tools.cli.compose.syntax import compose
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.flags import Flag, declaration_of, refuse_excluded_flags
 
 
 def test_a_refusal_names_the_flags_and_not_their_fields():

@@ -4,16 +4,16 @@ import copy
 
 import pytest
 
-from sextant._compose.configs.planning import plan_project
-from sextant._compose.configs.plans import Place
-from sextant._compose.definition import Choice, load_definition
-from sextant._docker.model import fields, pod
-from sextant._project.compose_file import schema
-from sextant._project.compose_file.shapes import Key
-from sextant._project.containers.demands import FILE_DEMANDS, FILE_HINTS
-from sextant._project.containers.model import lookup, translate_service
-from sextant._project.errors import DevError
-from sextant._project.workloads.translation import translate_model
+from sextant._systems.containers.docker.model import fields, pod
+from sextant._tools.compose.configs.planning import plan_project
+from sextant._tools.compose.configs.plans import Place
+from sextant._tools.compose.definition import Choice, load_definition
+from sextant._tools.project.compose_file import schema
+from sextant._tools.project.compose_file.shapes import Key
+from sextant._tools.project.containers.demands import FILE_DEMANDS, FILE_HINTS
+from sextant._tools.project.containers.model import lookup, translate_service
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.workloads.translation import translate_model
 from tests.support.docker.compose import generator
 
 TABLES = [name for name in vars(schema) if name.endswith("_KEYS") and not name.startswith("_")]

@@ -5,11 +5,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._compose import moves
-from sextant._compose.errors import RefusalError
-from sextant._compose.requests import TakeDown
-from sextant._compose.workloads import removing
-from sextant.cluster.layout import Layout
+from sextant._cluster.layout import Layout
+from sextant._tools.compose import moves
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.requests import TakeDown
+from sextant._tools.compose.workloads import removing
 
 UNREADABLE = ["", '{"version": 1, "services": []}', '{"version": 2}']
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from sextant._compose.steps.order import in_order
+from sextant._tools.compose.steps.order import in_order
 
 
 def test_independent_services_are_acted_on_together_and_others_in_order():

@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant._compose.configs.planning import plan_project
-from sextant._compose.configs.plans import Place
-from sextant._compose.definition import Choice, load_definition
-from sextant._compose.options import ServiceOptions
-from sextant._project.errors import DevError
+from sextant._tools.compose.configs.planning import plan_project
+from sextant._tools.compose.configs.plans import Place
+from sextant._tools.compose.definition import Choice, load_definition
+from sextant._tools.compose.options import ServiceOptions
+from sextant._tools.project.errors import DevError
 
 
 @pytest.fixture

@@ -4,11 +4,11 @@ import io
 import tarfile
 from types import SimpleNamespace
 
-from sextant._compose.watching.syncing import Edit, sync
-from sextant._project.sources.boundary import Boundary
-from sextant._project.sources.watch_rules import WatchAction, WatchRule
-from sextant._project.sources.watching import take_snapshot, take_whole_snapshot
-from sextant.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._tools.compose.watching.syncing import Edit, sync
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
+from sextant._tools.project.sources.watching import take_snapshot, take_whole_snapshot
 
 
 def test_a_whole_snapshot_leaves_out_only_what_compose_does(tmp_path):

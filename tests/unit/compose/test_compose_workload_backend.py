@@ -8,21 +8,21 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._compose.cluster.blocking import BlockingSession
-from sextant._compose.cluster.session import Session
-from sextant._compose.commands import up
-from sextant._compose.commands.attached import AttachedUp
-from sextant._compose.errors import RefusalError
-from sextant._compose.labels import AUTO_REMOVE
-from sextant._compose.settings import Settings
-from sextant._compose.steps.starting import Starter
-from sextant._compose.workloads.backend import WorkloadBackend
-from sextant._compose.workloads.one_offs import OneOff, one_off_pod
-from sextant._project.records import Record
-from sextant._project.sync.paths import SUPERVISOR
-from sextant._project.workloads.volumes import claims_of
-from sextant.api._projects import services_of
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.kinds.projects import services_of
+from sextant._tools.compose.cluster.blocking import BlockingSession
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.commands import up
+from sextant._tools.compose.commands.attached import AttachedUp
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.labels import AUTO_REMOVE
+from sextant._tools.compose.settings import Settings
+from sextant._tools.compose.steps.starting import Starter
+from sextant._tools.compose.workloads.backend import WorkloadBackend
+from sextant._tools.compose.workloads.one_offs import OneOff, one_off_pod
+from sextant._tools.project.records import Record
+from sextant._tools.project.sync.paths import SUPERVISOR
+from sextant._tools.project.workloads.volumes import claims_of
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of
 
 

@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._compose.cluster.blocking import BlockingSession
-from sextant._compose.cluster.session import Session
-from sextant._compose.settings import Settings
-from sextant._compose.steps.restarting import restart_services
-from sextant._compose.steps.starting import Starter
-from sextant._compose.workloads import lifecycle
-from sextant._compose.workloads.backend import WorkloadBackend
-from sextant.api._projects import services_of
-from sextant.foundation.errors import SextantError
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.kube.kinds.projects import services_of
+from sextant._tools.compose.cluster.blocking import BlockingSession
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.settings import Settings
+from sextant._tools.compose.steps.restarting import restart_services
+from sextant._tools.compose.steps.starting import Starter
+from sextant._tools.compose.workloads import lifecycle
+from sextant._tools.compose.workloads.backend import WorkloadBackend
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of
 
 RUNNING = {"state": {"running": {}}, "started": True}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant._project.errors import DevError
-from sextant._project.trust.approval import Trust
-from sextant.api.docker_annotations import UNRESTRICTED_FOLDERS
+from sextant._shared.kube.kinds.docker_annotations import UNRESTRICTED_FOLDERS
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.trust.approval import Trust
 from tests.unit.compose.test_compose_configs import Project
 
 WRITES = "volumes: ['./etc:/etc/a']"

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.api.loadbalancers import ASSIGNED_CONDITION
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, INGRESSES, NAMESPACES, SERVICES
-from sextant.console.web.addresses import service_addresses
-from sextant.console.web.manifests import MAX_OBJECTS, create
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, INGRESSES, NAMESPACES, SERVICES
+from sextant._shared.kube.kinds.loadbalancers import ASSIGNED_CONDITION
+from sextant._tools.console.web.addresses import service_addresses
+from sextant._tools.console.web.manifests import MAX_OBJECTS, create
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.applications import ingress, obj, service
 
 pytestmark = pytest.mark.slow

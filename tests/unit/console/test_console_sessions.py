@@ -3,17 +3,17 @@
 import orjson
 import pytest
 
-from sextant._diagnosis.monitoring import read_alerts
-from sextant.client.kubeconfig import ClientConfig
-from sextant.console.web.config import ConsoleConfig
-from sextant.console.web.links import request_link
-from sextant.console.web.server import ConsoleServer
-from sextant.console.web.sessions import LINK_SECONDS, SESSION_SECONDS
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, UpgradeRefusedError
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, UpgradeRefusedError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.console.web.config import ConsoleConfig
+from sextant._tools.console.web.links import request_link
+from sextant._tools.console.web.server import ConsoleServer
+from sextant._tools.console.web.sessions import LINK_SECONDS, SESSION_SECONDS
+from sextant._tools.diagnosis.monitoring import read_alerts
 
 
 class SkippingClock(SystemClock):

@@ -5,8 +5,8 @@ import queue
 import tempfile
 import webbrowser
 
-from sextant.cli.commands.console import _show
-from sextant.foundation._platform.files import is_private
+from sextant._shared.foundation.platform.files import is_private
+from sextant._tools.cli.commands.console import _show
 
 
 def test_the_browser_gets_a_private_page_and_expired_ones_are_deleted(tmp_path, monkeypatch):

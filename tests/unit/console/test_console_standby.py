@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 
-from sextant.console.web import standby
+from sextant._tools.console.web import standby
 
 
 def test_the_first_connection_arms_the_watchdog_before_the_server_runs():

@@ -8,20 +8,20 @@ from typing import Any
 
 import pytest
 
-from sextant.apimachinery.meta import key_of, rfc3339
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.client import resources as r
-from sextant.client.cache.informer import EventHandler, SharedInformer
-from sextant.client.response_status import is_not_found
-from sextant.client.rest import DeleteOptions, RestClient
-from sextant.controllers.context import ControllersConfig
-from sextant.controllers.daemonset.placement import target_node
-from sextant.controllers.factory import create
-from sextant.controllers.manager import ControllerManager
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.local import local_engine
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.meta import key_of, rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.cache.informer import EventHandler, SharedInformer
+from sextant._shared.kube.client.response_status import is_not_found
+from sextant._shared.kube.client.rest import DeleteOptions, RestClient
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.controllers.context import ControllersConfig
+from sextant._systems.kubernetes.controllers.daemonset.placement import target_node
+from sextant._systems.kubernetes.controllers.factory import create
+from sextant._systems.kubernetes.controllers.manager import ControllerManager
 
 
 class PretendKubelet:

@@ -2,17 +2,22 @@
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.apimachinery.status import StatusError, service_unavailable
-from sextant.apiserver.request.delegates import Delegate
-from sextant.apiserver.request.replies import json_reply
-from sextant.client.resources import DEPLOYMENTS, HORIZONTALPODAUTOSCALERS, PODS
-from sextant.controllers.autoscaling import controller
-from sextant.controllers.autoscaling.behavior import ScaleHistory
-from sextant.controllers.autoscaling.replicas import MetricError, Reading, ReplicaCalculator, Tolerance
-from sextant.controllers.autoscaling.usage import read_counters, usage_between
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError, service_unavailable
+from sextant._shared.kube.client.resources import DEPLOYMENTS, HORIZONTALPODAUTOSCALERS, PODS
+from sextant._systems.kubernetes.apiserver.request.delegates import Delegate
+from sextant._systems.kubernetes.apiserver.request.replies import json_reply
+from sextant._systems.kubernetes.controllers.autoscaling import controller
+from sextant._systems.kubernetes.controllers.autoscaling.behavior import ScaleHistory
+from sextant._systems.kubernetes.controllers.autoscaling.replicas import (
+    MetricError,
+    Reading,
+    ReplicaCalculator,
+    Tolerance,
+)
+from sextant._systems.kubernetes.controllers.autoscaling.usage import read_counters, usage_between
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 SPEC = {"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}}}]}
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.controllers import disruption
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers import disruption
 
 pytestmark = pytest.mark.slow
 

@@ -9,11 +9,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.controllers.certificates import SIGNERS
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers.certificates import SIGNERS
+from sextant._tools.simulation.cluster import Cluster
 
 pytestmark = pytest.mark.slow
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.apimachinery.meta import labels
-from sextant.client import resources as r
-from sextant.client.rest import DeleteOptions
-from sextant.controllers.deployment.revisions import REVISION
-from sextant.controllers.manager import ControllerManager
-from sextant.foundation.lifecycle import StandaloneHost
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.meta import labels
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._systems.kubernetes.controllers.deployment.revisions import REVISION
+from sextant._systems.kubernetes.controllers.manager import ControllerManager
 from tests.support.stalls import ignoring_stalls
 
 pytestmark = pytest.mark.ci

@@ -4,9 +4,14 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from sextant.api.strategies.batch import schedule_problem
-from sextant.controllers.cronjob.planning import SCHEDULED_AT, MissedSchedules, make_job, most_recent_schedule
-from sextant.controllers.cronjob.schedule import ScheduleError, parse
+from sextant._shared.kube.kinds.strategies.batch import schedule_problem
+from sextant._systems.kubernetes.controllers.cronjob.planning import (
+    SCHEDULED_AT,
+    MissedSchedules,
+    make_job,
+    most_recent_schedule,
+)
+from sextant._systems.kubernetes.controllers.cronjob.schedule import ScheduleError, parse
 
 at = datetime.fromisoformat
 METADATA = {"name": "c", "namespace": "ns", "uid": "u", "creationTimestamp": "2026-06-01T00:00:07Z"}

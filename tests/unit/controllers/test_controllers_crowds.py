@@ -2,12 +2,12 @@
 
 from types import SimpleNamespace
 
-from sextant.apimachinery.labels import Selector, parse_selector
-from sextant.client.cache.indexer import Indexer
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
-from sextant.controllers.autoscaling.targets import TargetSelectors
-from sextant.controllers.volumes.protection import FINALIZER, PVCProtectionController
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.labels import Selector, parse_selector
+from sextant._shared.kube.client.cache.indexer import Indexer
+from sextant._shared.kube.client.resources import PERSISTENTVOLUMECLAIMS, PODS
+from sextant._systems.kubernetes.controllers.autoscaling.targets import TargetSelectors
+from sextant._systems.kubernetes.controllers.volumes.protection import FINALIZER, PVCProtectionController
 
 
 def test_only_autoscalers_that_may_select_a_pod_are_asked(monkeypatch):

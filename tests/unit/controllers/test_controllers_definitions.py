@@ -5,8 +5,9 @@ from typing import Annotated
 import pytest
 from msgspec import Meta, Struct, defstruct
 
-from sextant.client.controller import CustomResource, Operator, cel, crd
-from sextant.client.resources import PODS
+from sextant._shared.kube.client.controller.custom import CustomResource, cel, crd
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.resources import PODS
 
 
 class Tree(Struct):

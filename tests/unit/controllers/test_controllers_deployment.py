@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.controllers.deployment import progress, revisions, scaling
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._systems.kubernetes.controllers.deployment import progress, revisions, scaling
 
 NOW = 1_700_000_000.0
 

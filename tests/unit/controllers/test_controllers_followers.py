@@ -5,15 +5,15 @@ import base64
 import orjson
 import pytest
 
-from sextant.api._device_claims import PROTECTION_FINALIZER
-from sextant.apimachinery.meta import annotations, finalizers, labels, parse_rfc3339
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.objects.allocators import ServiceAllocation
-from sextant.client import resources as r
-from sextant.client.controller.operator import install_definitions
-from sextant.controllers import cleaners, resourceclaims, servicecidrs
-from sextant.controllers.endpoints.topology import assign_hints
-from sextant.controllers.volumes import provisioner
+from sextant._shared.kube.apimachinery.meta import annotations, finalizers, labels, parse_rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.kinds.device_claims import PROTECTION_FINALIZER
+from sextant._systems.kubernetes.apiserver.objects.allocators import ServiceAllocation
+from sextant._systems.kubernetes.controllers import cleaners, resourceclaims, servicecidrs
+from sextant._systems.kubernetes.controllers.endpoints.topology import assign_hints
+from sextant._systems.kubernetes.controllers.volumes import provisioner
 
 pytestmark = pytest.mark.slow
 

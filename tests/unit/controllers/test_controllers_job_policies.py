@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.controllers.job import indexes, perindex, planning, success
-from sextant.controllers.job.accounting import PodCounters
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers.job import indexes, perindex, planning, success
+from sextant._systems.kubernetes.controllers.job.accounting import PodCounters
 
 pytestmark = pytest.mark.slow
 

@@ -5,10 +5,10 @@ import hashlib
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.client import resources as r
-from sextant.client.rest import DeleteOptions
-from sextant.controllers.nodes.ipam import is_own_gateway
-from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, claim_range
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._systems.kubernetes.controllers.nodes.ipam import is_own_gateway
+from sextant._systems.kubernetes.node.machine.tls_bootstrap import BootstrapError, certificate_request, claim_range
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,8 @@ from contextvars import ContextVar
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.controllers.nodes import lifecycle
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers.nodes import lifecycle
 
 pytestmark = pytest.mark.slow
 

@@ -8,15 +8,16 @@ from typing import Annotated, Literal
 import pytest
 from msgspec import Meta, Struct
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.cache.factory import InformerFactory
-from sextant.client.controller import Context, CustomResource, Operator, Result, TerminalError, cel, crd
-from sextant.client.controller.custom import definition_of
-from sextant.client.controller.reconciliation import PRUNE_ANNOTATION, OperatorDependencies
-from sextant.client.discovery import Discovery
-from sextant.client.events import EventRecorder
-from sextant.client.resources import ResourceType
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.controller.custom import CustomResource, cel, crd, definition_of
+from sextant._shared.kube.client.controller.operator import Operator
+from sextant._shared.kube.client.controller.reconciliation import PRUNE_ANNOTATION, Context, OperatorDependencies
+from sextant._shared.kube.client.controller.runner import Result, TerminalError
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.events import EventRecorder
+from sextant._shared.kube.client.resources import ResourceType
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from sextant.controllers.own_writes import OwnWrites
+from sextant._systems.kubernetes.controllers.own_writes import OwnWrites
 
 
 def test_writes_for_keys_that_are_never_asked_for_again_are_dropped():

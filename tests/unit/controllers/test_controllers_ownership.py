@@ -5,17 +5,17 @@ import random
 
 import pytest
 
-from sextant.apimachinery.labels import Selector
-from sextant.apimachinery.meta import controller_of, key_of, labels
-from sextant.client import resources as r
-from sextant.client.cache.indexer import Indexer
-from sextant.client.cache.lister import Lister
-from sextant.client.controller.runner import Runner
-from sextant.controllers.daemonset.planning import plan
-from sextant.controllers.expectations import Expectations
-from sextant.controllers.history import HASH_LABEL
-from sextant.controllers.selectors import SelectorIndex, selector_of
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery.labels import Selector
+from sextant._shared.kube.apimachinery.meta import controller_of, key_of, labels
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.cache.indexer import Indexer
+from sextant._shared.kube.client.cache.lister import Lister
+from sextant._shared.kube.client.controller.runner import Runner
+from sextant._systems.kubernetes.controllers.daemonset.planning import plan
+from sextant._systems.kubernetes.controllers.expectations import Expectations
+from sextant._systems.kubernetes.controllers.history import HASH_LABEL
+from sextant._systems.kubernetes.controllers.selectors import SelectorIndex, selector_of
 
 pytestmark = pytest.mark.slow
 
@@ -156,7 +156,7 @@ async def test_changes_of_a_large_key_are_batched_and_not_lost():
 
 
 async def test_a_namespace_of_several_pages_is_emptied(world, monkeypatch):
-    monkeypatch.setattr("sextant.controllers.namespaces.controller.PAGE", 3)
+    monkeypatch.setattr("sextant._systems.kubernetes.controllers.namespaces.controller.PAGE", 3)
     namespace = await world.namespace()
     for number in range(10):
         await world.client.create(r.SECRETS, {"metadata": {"name": f"s{number}"}}, namespace)

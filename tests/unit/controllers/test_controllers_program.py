@@ -5,27 +5,35 @@ from functools import partial
 
 import pytest
 
-from sextant.apiserver._features import Feature
-from sextant.apiserver.assembly import FeaturesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
-from sextant.client.endpoint import client_for, connect
-from sextant.client.kubeconfig import ClientConfig, single_user, write
-from sextant.client.resources import CLUSTERROLES, DEPLOYMENTS, EVENTS, LEASES, NODES, PODS, SERVICEACCOUNTS
-from sextant.controllers.builtin import CONTROLLERS
-from sextant.controllers.program.flags import kube_controller_manager
-from sextant.controllers.program.names import ABSENT, ALIASES
-from sextant.controllers.program.standalone import Standalone
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.simulation._builder import Blueprint, build_cluster
-from sextant.simulation.clock import SimulationClock
-from sextant.simulation.workers import Workers
-from sextant.store.local import local_engine
-from sextant.testing.ports import free_port
-from sextant.wire.http.server import TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.endpoint import client_for, connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig, single_user, write
+from sextant._shared.kube.client.resources import (
+    CLUSTERROLES,
+    DEPLOYMENTS,
+    EVENTS,
+    LEASES,
+    NODES,
+    PODS,
+    SERVICEACCOUNTS,
+)
+from sextant._shared.wire.http.server import TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import FeaturesConfig
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.apiserver.features import Feature
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServerConfig
+from sextant._systems.kubernetes.controllers.builtin import CONTROLLERS
+from sextant._systems.kubernetes.controllers.program.flags import kube_controller_manager
+from sextant._systems.kubernetes.controllers.program.names import ABSENT, ALIASES
+from sextant._systems.kubernetes.controllers.program.standalone import Standalone
+from sextant._tools.simulation.builder import Blueprint, build_cluster
+from sextant._tools.simulation.clock import SimulationClock
+from sextant._tools.simulation.workers import Workers
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 UNUSED_SERVER = "--master=https://api.invalid"

@@ -4,23 +4,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.apimachinery.labels import parse_selector
-from sextant.apimachinery.meta import rfc3339
-from sextant.controllers import pods
-from sextant.controllers.endpoints.desired import EndpointGroup, group_by_ports, ports_key
-from sextant.controllers.endpoints.packing import plan_slices
-from sextant.controllers.expectations import Expectations
-from sextant.controllers.garbage.decisions import OwnerState, judge
-from sextant.controllers.garbage.graph import Graph
-from sextant.controllers.job import indexes
-from sextant.controllers.job.accounting import FINALIZER, update_counters
-from sextant.controllers.job.failures import apply_policy, backoff_left
-from sextant.controllers.manager import UnknownControllerError, chosen
-from sextant.controllers.nodes.eviction import FOREVER, eviction_time
-from sextant.controllers.nodes.health import Heartbeat, silent_conditions, wanted_taints
-from sextant.controllers.ownership import plan_claims
-from sextant.controllers.replicaset import next_status
-from sextant.foundation.clock import VirtualClock
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.labels import parse_selector
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._systems.kubernetes.controllers import pods
+from sextant._systems.kubernetes.controllers.endpoints.desired import EndpointGroup, group_by_ports, ports_key
+from sextant._systems.kubernetes.controllers.endpoints.packing import plan_slices
+from sextant._systems.kubernetes.controllers.expectations import Expectations
+from sextant._systems.kubernetes.controllers.garbage.decisions import OwnerState, judge
+from sextant._systems.kubernetes.controllers.garbage.graph import Graph
+from sextant._systems.kubernetes.controllers.job import indexes
+from sextant._systems.kubernetes.controllers.job.accounting import FINALIZER, update_counters
+from sextant._systems.kubernetes.controllers.job.failures import apply_policy, backoff_left
+from sextant._systems.kubernetes.controllers.manager import UnknownControllerError, chosen
+from sextant._systems.kubernetes.controllers.nodes.eviction import FOREVER, eviction_time
+from sextant._systems.kubernetes.controllers.nodes.health import Heartbeat, silent_conditions, wanted_taints
+from sextant._systems.kubernetes.controllers.ownership import plan_claims
+from sextant._systems.kubernetes.controllers.replicaset import next_status
 
 NOW = 1_700_000_000.0
 

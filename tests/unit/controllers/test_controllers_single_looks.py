@@ -4,22 +4,22 @@ import asyncio
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.client.cache.factory import InformerFactory
-from sextant.client.controller.operator import install_definitions
-from sextant.client.controller.runner import Runner
-from sextant.client.events import EventRecorder
-from sextant.client.lookup import find
-from sextant.controllers.context import ControllerContext, ControllersConfig
-from sextant.controllers.endpoints.slices import EndpointSliceController
-from sextant.controllers.garbage.controller import GarbageCollector, UnknownKindError
-from sextant.controllers.nodes.eviction import TaintEvictionController
-from sextant.controllers.nodes.ipam import RANGES, TUNNEL_ADDRESS, RangeAllocator
-from sextant.controllers.podcontrol import PodControl
-from sextant.controllers.podgc import OUT_OF_SERVICE, PodGarbageCollector
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.runner import Runner
+from sextant._shared.kube.client.events import EventRecorder
+from sextant._shared.kube.client.lookup import find
+from sextant._systems.kubernetes.controllers.context import ControllerContext, ControllersConfig
+from sextant._systems.kubernetes.controllers.endpoints.slices import EndpointSliceController
+from sextant._systems.kubernetes.controllers.garbage.controller import GarbageCollector, UnknownKindError
+from sextant._systems.kubernetes.controllers.nodes.eviction import TaintEvictionController
+from sextant._systems.kubernetes.controllers.nodes.ipam import RANGES, TUNNEL_ADDRESS, RangeAllocator
+from sextant._systems.kubernetes.controllers.podcontrol import PodControl
+from sextant._systems.kubernetes.controllers.podgc import OUT_OF_SERVICE, PodGarbageCollector
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

@@ -5,9 +5,9 @@ A letter is a pod: ``o`` of the old revision, ``n`` of the new; capitals are rea
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.controllers.history import HASH_LABEL
-from sextant.controllers.statefulset.planning import StatefulSetState, next_step, ordinal
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._systems.kubernetes.controllers.history import HASH_LABEL
+from sextant._systems.kubernetes.controllers.statefulset.planning import StatefulSetState, next_step, ordinal
 
 NOW = 1_800_000_000.0
 OLD, NEW = ({"metadata": {"name": name, "labels": {HASH_LABEL: name}}} for name in "on")

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.api.defaults.workloads import TEMPLATE_GENERATION
-from sextant.controllers.daemonset.planning import next_status, plan
-from sextant.controllers.deployment.revisions import same_template
-from sextant.controllers.history import HASH_LABEL, matching, snapshot
+from sextant._shared.kube.kinds.defaults.workloads import TEMPLATE_GENERATION
+from sextant._systems.kubernetes.controllers.daemonset.planning import next_status, plan
+from sextant._systems.kubernetes.controllers.deployment.revisions import same_template
+from sextant._systems.kubernetes.controllers.history import HASH_LABEL, matching, snapshot
 
 
 def template(memory="1Gi", **metadata):

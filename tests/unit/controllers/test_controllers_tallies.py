@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from sextant.api.usage import counted_kind
-from sextant.apimachinery.meta import controller_of, labels, name
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.controllers import quotas
-from sextant.controllers.daemonset import controller, planning
+from sextant._shared.kube.apimachinery.meta import controller_of, labels, name
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds.usage import counted_kind
+from sextant._systems.kubernetes.controllers import quotas
+from sextant._systems.kubernetes.controllers.daemonset import controller, planning
 from tests.support.effort import scaled
 
 pytestmark = pytest.mark.slow

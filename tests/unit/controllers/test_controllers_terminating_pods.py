@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import DEPLOYMENTS, PODS, REPLICASETS, RESOURCEQUOTAS
-from sextant.client.rest import DeleteOptions
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, PODS, REPLICASETS, RESOURCEQUOTAS
+from sextant._shared.kube.client.rest import DeleteOptions
 from tests.support.apiservers import bare_cluster
 
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.client import resources as r
-from sextant.client.rest import DeleteOptions
-from sextant.controllers.endpoints import mirroring
-from sextant.controllers.history import snapshot
-from sextant.controllers.ownership import controller_reference
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._systems.kubernetes.controllers.endpoints import mirroring
+from sextant._systems.kubernetes.controllers.history import snapshot
+from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
 pytestmark = pytest.mark.ci
 

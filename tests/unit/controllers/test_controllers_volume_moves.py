@@ -7,15 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._docker.errors import ConflictError
-from sextant._docker.model.extension import VolumeExtension
-from sextant._docker.objects import NAMESPACE
-from sextant._docker.volumes.catalog import Catalog
-from sextant.api._projects import PROJECT_LABEL
-from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.foundation.tasks import TaskSet
+from sextant._shared.foundation.concurrency.tasks import TaskSet
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds.projects import PROJECT_LABEL
+from sextant._systems.containers.docker.errors import ConflictError
+from sextant._systems.containers.docker.model.extension import VolumeExtension
+from sextant._systems.containers.docker.objects import NAMESPACE
+from sextant._systems.containers.docker.volumes.catalog import Catalog
 
 pytestmark = pytest.mark.ci
 

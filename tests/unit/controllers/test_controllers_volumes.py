@@ -4,15 +4,15 @@ import asyncio
 
 import pytest
 
-from sextant.api.bootstrap import storage_classes
-from sextant.client import resources as r
-from sextant.client.rest import DeleteOptions
-from sextant.cluster.bundled._local_path import provide_local_path
-from sextant.controllers.volumes.binder import PROVISIONER, SELECTED_NODE
-from sextant.controllers.volumes.matching import best_volume
-from sextant.controllers.volumes.provisioner import DIRECTORY, NAME, PROVISIONED_BY, problem_of
-from sextant.foundation.tasks import first_of
-from sextant.node.volumes.reclaim import VolumeReclaimer
+from sextant._cluster.bundled.local_path import provide_local_path
+from sextant._shared.foundation.concurrency.tasks import first_of
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._shared.kube.kinds.bootstrap import storage_classes
+from sextant._systems.kubernetes.controllers.volumes.binder import PROVISIONER, SELECTED_NODE
+from sextant._systems.kubernetes.controllers.volumes.matching import best_volume
+from sextant._systems.kubernetes.controllers.volumes.provisioner import DIRECTORY, NAME, PROVISIONED_BY, problem_of
+from sextant._systems.kubernetes.node.volumes.reclaim import VolumeReclaimer
 
 pytestmark = pytest.mark.slow
 

@@ -4,12 +4,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from sextant.apimachinery.meta import labels, rfc3339
-from sextant.client import resources as r
-from sextant.controllers.cronjob.planning import beyond_history, make_job, most_recent_schedule
-from sextant.controllers.cronjob.schedule import ScheduleError, parse
-from sextant.controllers.daemonset.placement import pin, placement, target_node
-from sextant.controllers.history import HASH_LABEL
+from sextant._shared.kube.apimachinery.meta import labels, rfc3339
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.controllers.cronjob.planning import beyond_history, make_job, most_recent_schedule
+from sextant._systems.kubernetes.controllers.cronjob.schedule import ScheduleError, parse
+from sextant._systems.kubernetes.controllers.daemonset.placement import pin, placement, target_node
+from sextant._systems.kubernetes.controllers.history import HASH_LABEL
 
 NOON = datetime(2026, 3, 28, 12, 0, tzinfo=UTC)
 

@@ -4,10 +4,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.pipeline import Pipeline
+from sextant._cluster.layout import Layout
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
 
 POSTGRES = {"ExposedPorts": {"5432/tcp": {}}, "Cmd": ["postgres"]}
 WAITING = "waiting up to 90 s for db to listen on port 5432"
@@ -35,7 +35,7 @@ def deploy(tmp_path, monkeypatch):
         async def listening(_pod):
             return sockets if clock.time >= 7 else [("127.0.0.1", 5432)]
 
-        monkeypatch.setattr("sextant.dev._pipeline.backing_services.application_sockets", listening)
+        monkeypatch.setattr("sextant._tools.dev.pipeline.backing_services.application_sockets", listening)
         (tmp_path / "compose.yaml").write_text(f"services: {{db: {{image: postgres, {keys}}}}}")
         options, lines = DevOptions(tmp_path, "shop"), []
         release = Release(await read_project(options, "default"), {}, {}, pulled_configs={"postgres": config})

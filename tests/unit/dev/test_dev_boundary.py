@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sync.planning import plan_files
-from sextant.cli.main import cli
-from sextant.client.kubeconfig import single_user, write
+from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._tools.cli.main import cli
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.sync.planning import plan_files
 from tests.support.cli_runner import CliRunner
 from tests.support.git_servers import git
 

@@ -6,18 +6,18 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds import building
-from sextant._project.builds.building import BuildOptions
-from sextant._project.builds.contents import find_contents
-from sextant._project.errors import DevError
-from sextant._project.sources.boundary import Boundary, OutsideProjectError
-from sextant._project.sources.languages import generate_dockerfile
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.trust import build_grants as _build_grants
-from sextant._project.trust.approval import Trust
-from sextant._project.trust.sandbox import BuildSandbox
-from sextant.images.building.cache import BuildCache
-from sextant.images.remote.access import Access
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.remote.access import Access
+from sextant._tools.project.builds import building
+from sextant._tools.project.builds.building import BuildOptions
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.boundary import Boundary, OutsideProjectError
+from sextant._tools.project.sources.languages import generate_dockerfile
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.trust import build_grants as _build_grants
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.trust.sandbox import BuildSandbox
 
 NODE = {"package.json": '{"scripts": {"start": "node a.js"}}'}
 COMPOSE = """

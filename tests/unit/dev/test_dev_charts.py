@@ -9,25 +9,25 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.deploying import rollout
-from sextant._project.deploying.charts.random_parts import Difference
-from sextant._project.deploying.target import Target
-from sextant._project.errors import DevError
-from sextant._project.manifests import rendering as manifests
-from sextant._project.workloads import volumes
-from sextant.client._apply.manifests import Manifest
-from sextant.client.discovery import Discovery
-from sextant.client.lookup import find
-from sextant.client.resources import CONFIGMAPS, JOBS, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
-from sextant.cluster.layout import Layout
-from sextant.dev._exporting import export_manifests
-from sextant.dev._pipeline import failures
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.cache import BuildCache
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.client.apply.manifests import Manifest
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.resources import CONFIGMAPS, JOBS, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
+from sextant._tools.dev.exporting import export_manifests
+from sextant._tools.dev.pipeline import failures
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.deploying import rollout
+from sextant._tools.project.deploying.charts.random_parts import Difference
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import rendering as manifests
+from sextant._tools.project.workloads import volumes
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.peers import needs_peer
 
 pytestmark = pytest.mark.slow

@@ -6,15 +6,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.builds.building import source_snapshot
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.compose_file.variables import interpolate, read_env_file
-from sextant._project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant.dev._pipeline.loop import announce
-from sextant.testing.ports import free_port
+from sextant._tools.dev.pipeline.loop import announce
+from sextant._tools.project.builds.building import source_snapshot
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.compose_file.variables import interpolate, read_env_file
+from sextant._tools.project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.testkit.ports import free_port
 
 COMPOSE = """\
 x-common: &common {restart: always}

@@ -3,17 +3,15 @@
 import os
 import stat
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._compose.link import containers
-from sextant._project.compose_file.loading import load_model
-from sextant._project.errors import DevError
-from sextant._project.sources.boundary import Boundary
-from sextant._project.sync import supervisor
-from sextant._project.workloads.requirements import require_demands
-from sextant._project.workloads.translation import translate_model
+from sextant._tools.project.compose_file.loading import load_model
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.sync import supervisor
+from sextant._tools.project.workloads.requirements import require_demands
+from sextant._tools.project.workloads.translation import translate_model
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
 project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox
@@ -101,8 +99,6 @@ def test_no_implied_mount_replaces_one_that_is_named(project):
     check(project, "volumes: ['plain:/app/.git', '.:/app', 'plain:/dev/shm'], shm_size: 1m")
     claim = {"persistentVolumeClaim": {"claimName": "shop-plain"}}
     assert project.mounts()["/app/.git"] == project.mounts()["/dev/shm"] == claim
-
-
 
 
 @pytest.mark.parametrize(("keys", "to_stop", "to_restart"), [("", 10, "10"), ("stop_grace_period: 1m", 60, "20")])

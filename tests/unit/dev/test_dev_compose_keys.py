@@ -7,16 +7,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds.contents import find_contents
-from sextant._project.compose_file.loading import load_model
-from sextant._project.deploying.pulls import LoginPulls
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.sources.boundary import Boundary
-from sextant._project.sources.watch_rules import WatchAction, WatchRule
-from sextant._project.trust.review import host_concerns
-from sextant._project.workloads.completion import LocalNode, complete, for_review
-from sextant._project.workloads.translation import translate_model
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.compose_file.loading import load_model
+from sextant._tools.project.deploying.pulls import LoginPulls
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
+from sextant._tools.project.trust.review import host_concerns
+from sextant._tools.project.workloads.completion import LocalNode, complete, for_review
+from sextant._tools.project.workloads.translation import translate_model
 
 NODE = LocalNode("10.244.0.1")
 

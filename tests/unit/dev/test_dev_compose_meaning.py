@@ -7,23 +7,23 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.deploying import low_ports, ports
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.pipeline.placement import Placer
-from sextant._project.records import find_project
-from sextant._project.workloads import isolation
-from sextant._project.workloads.completion import LocalNode, complete, restart_notes
-from sextant.api._projects import PublishedPort, services_of
-from sextant.api.hostports import local_ports, local_udp_ports
-from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.client._project_ports import release_idle_ports
-from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
-from sextant.node.dns.zone import build_zone
-from sextant.node.net import policyrules
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.kube.apimachinery.labels import selector_from_label_selector
+from sextant._shared.kube.client.project_ports import release_idle_ports
+from sextant._shared.kube.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
+from sextant._shared.kube.kinds.hostports import local_ports, local_udp_ports
+from sextant._shared.kube.kinds.projects import PublishedPort, services_of
+from sextant._systems.kubernetes.node.dns.zone import build_zone
+from sextant._systems.kubernetes.node.net import policyrules
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.deploying import low_ports, ports
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.pipeline.placement import Placer
+from sextant._tools.project.records import find_project
+from sextant._tools.project.workloads import isolation
+from sextant._tools.project.workloads.completion import LocalNode, complete, restart_notes
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 
 
 def options_of(folder, services="db: {image: x}", rest="", *, for_containers=False):

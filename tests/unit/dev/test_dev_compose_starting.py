@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.node.cri import CRIError
-from sextant.node.lifecycle.prober import ProbeManager
-from sextant.node.runtime_status import Container, RuntimePodStatus, State
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.kubernetes.node.cri import CRIError
+from sextant._systems.kubernetes.node.lifecycle.prober import ProbeManager
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, State
 from tests.unit.dev.test_dev_compose_meaning import objects_of, options_of
 
 CHECK = "healthcheck: {test: x, retries: 1}"

@@ -8,11 +8,11 @@ import random
 
 import pytest
 
-from sextant._project.compose_file import shapes
-from sextant._project.compose_file.loading import find_compose_files, load_model
-from sextant._project.compose_file.schema import PROJECT, SERVICE
-from sextant._project.errors import DevError
-from sextant._project.sources.boundary import Boundary, OutsideProjectError
+from sextant._tools.project.compose_file import shapes
+from sextant._tools.project.compose_file.loading import find_compose_files, load_model
+from sextant._tools.project.compose_file.schema import PROJECT, SERVICE
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.boundary import Boundary, OutsideProjectError
 from tests.support.compose_generator import ATTRIBUTES
 from tests.support.compose_projects import (
     INVALID,

@@ -4,12 +4,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.builds.contents import ManifestChoice, find_contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.compose_file.loading import load_model
-from sextant._project.manifests import workloads
-from sextant._project.sources.project import BuildKind
+from sextant._tools.project.builds.contents import ManifestChoice, find_contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.compose_file.loading import load_model
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.sources.project import BuildKind
 from tests.support.compose_projects import write_project
 
 
@@ -138,7 +138,7 @@ def test_the_readmes_choice_is_told_and_can_be_overruled(tmp_path):
 
 @pytest.mark.parametrize("service", ["{build: ., command: $DEV_UNSET}", "{biuld: .}"])
 async def test_a_compose_file_beside_manifests_is_loaded_once(tmp_path, monkeypatch, service):
-    monkeypatch.setattr("sextant._project.builds.contents.load_model", load := Mock(wraps=load_model))
+    monkeypatch.setattr("sextant._tools.project.builds.contents.load_model", load := Mock(wraps=load_model))
     files = {"compose.yaml": f"services: {{api: {service}}}", "Dockerfile": "FROM base", "pod.yaml": pod("a", "api")}
     warnings = (await read(tmp_path, files)).warnings
     assert load.call_count == 1

@@ -8,16 +8,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.errors import RefusalError
-from sextant._compose.workloads import run
-from sextant._compose.workloads.one_offs import OneOff
-from sextant._project.copy_back import CopyBack, Sources, database_digests
-from sextant._project.errors import DevError
-from sextant._project.sources.watching import take_snapshot
-from sextant._project.sync.planning import SyncedFile
-from sextant.api._projects import SOURCES_ANNOTATION
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.programs import find_program
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.programs import find_program
+from sextant._shared.kube.kinds.projects import SOURCES_ANNOTATION
+from sextant._tools.compose.errors import RefusalError
+from sextant._tools.compose.workloads import run
+from sextant._tools.compose.workloads.one_offs import OneOff
+from sextant._tools.project.copy_back import CopyBack, Sources, database_digests
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.watching import take_snapshot
+from sextant._tools.project.sync.planning import SyncedFile
 from tests.unit.dev.test_dev_supervisor import Sandbox
 
 pytestmark = pytest.mark.skipif(not find_program("busybox"), reason="busybox is not installed")
@@ -158,7 +158,7 @@ async def test_a_one_off_is_removed_only_once_the_folder_has_its_files(project, 
         "written_sources._begin": copier,
     }
     for name, result in results.items():
-        monkeypatch.setattr(f"sextant._compose.workloads.{name}", AsyncMock(return_value=result))
+        monkeypatch.setattr(f"sextant._tools.compose.workloads.{name}", AsyncMock(return_value=result))
     monkeypatch.setattr(run, "replica_of", lambda *_: Mock(pod=pod, container="web"))
     session = AsyncMock()
     session.client.clock = SystemClock()

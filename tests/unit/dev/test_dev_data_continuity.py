@@ -6,18 +6,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.copy_back import CopyBack, databases
-from sextant._project.copy_back.declarations import FILE_NAME
-from sextant._project.copy_back.ignored import ignored_snapshot
-from sextant._project.deploying.target import Target
-from sextant._project.sync.planning import plan_files
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.advice import ignored_data
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.filesync.syncer import Syncer
-from sextant.dev.filesync.transfer import Container
-from sextant.foundation.programs import find_program
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.programs import find_program
+from sextant._tools.dev.filesync.syncer import Syncer
+from sextant._tools.dev.filesync.transfer import Container
+from sextant._tools.dev.pipeline.advice import ignored_data
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.copy_back import CopyBack, databases
+from sextant._tools.project.copy_back.declarations import FILE_NAME
+from sextant._tools.project.copy_back.ignored import ignored_snapshot
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.sync.planning import plan_files
 from tests.unit.dev.test_dev_copy_back import write
 from tests.unit.dev.test_dev_file_accounting import app  # noqa: F401 - a fixture
 

@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.copy_back import CopyBack, Sources, application_data, folder
-from sextant._project.errors import DevError
-from sextant.dev._pipeline.pipeline import Pipeline
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.copy_back import CopyBack, Sources, application_data, folder
+from sextant._tools.project.errors import DevError
 
 
 async def test_a_container_with_an_unchanged_image_is_kept_if_its_data_is_not_copied(tmp_path, monkeypatch):

@@ -7,17 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._project.builds.building import Artifact
-from sextant._project.errors import DevError
-from sextant._project.sources.project import BuildKind, Source
-from sextant.apimachinery.status import StatusError
-from sextant.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
-from sextant.client.resources import PODS, SERVICEACCOUNTS
-from sextant.cluster.layout import Layout
-from sextant.dev.debugging import session
-from sextant.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._cluster.layout import Layout
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
+from sextant._shared.kube.client.resources import PODS, SERVICEACCOUNTS
+from sextant._tools.dev.debugging import session
+from sextant._tools.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
+from sextant._tools.project.builds.building import Artifact
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.rootless import acting_as
 from tests.support.waits import becomes
 

@@ -1,6 +1,6 @@
 """Before an edit of declared data is synced, the container's version is copied out."""
 
-from sextant._project.copy_back.declarations import FILE_NAME, may_be_declared_data
+from sextant._tools.project.copy_back.declarations import FILE_NAME, may_be_declared_data
 
 
 def test_an_edited_file_counts_as_data_if_declared_or_in_doubt(tmp_path):

@@ -4,14 +4,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.copy_back import fetched, interpreters
-from sextant._project.copy_back.deployed_images import read_images
-from sextant._project.errors import DevError
-from sextant._project.manifests.workloads import SYNC_ANNOTATION
-from sextant.api._project_updates import IMAGES_KEY
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.layout import Layout
-from sextant.foundation.clock import VirtualClock
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.kube.kinds.project_updates import IMAGES_KEY
+from sextant._tools.project.copy_back import fetched, interpreters
+from sextant._tools.project.copy_back.deployed_images import read_images
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests.workloads import SYNC_ANNOTATION
 
 IMAGE = "registry.example/api:0123456789ab"
 SUCCESS, FAILURE, KILLED = {"exitCode": 0}, {"exitCode": 1}, {"exitCode": 137, "reason": "OOMKilled"}

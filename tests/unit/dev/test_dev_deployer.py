@@ -4,13 +4,8 @@ import asyncio
 
 import pytest
 
-from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.removal import Reason
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.trust.approval import Trust
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import (
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import (
     CONFIGMAPS,
     DEPLOYMENTS,
     NAMESPACES,
@@ -22,8 +17,13 @@ from sextant.client.resources import (
     STATEFULSETS,
     STORAGECLASSES,
 )
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import TransportError
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.removal import Reason
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow
@@ -149,7 +149,7 @@ def stateful_set():
 
 
 async def test_a_stateful_set_stays_until_its_controller_has_given_up_its_claims(client, monkeypatch, caplog):
-    monkeypatch.setattr("sextant.client._apply.pruning._CONFIRM_SECONDS", 0.1)
+    monkeypatch.setattr("sextant._shared.kube.client.apply.pruning._CONFIRM_SECONDS", 0.1)
     deployer = Deployer(client, "shop", "default")
     applied = await deploy(client, "shop", service()) + await deploy(client, "shop", stateful_set())
     await create_claim(client, "data-db-0", applied[1].obj)
@@ -255,7 +255,7 @@ async def test_a_refused_deployment_keeps_its_strategy(client, monkeypatch):
 
 
 async def test_a_replaced_object_that_does_not_go_is_reported(client, monkeypatch):
-    monkeypatch.setattr("sextant.client._apply.journal._DELETION_SECONDS", 0)
+    monkeypatch.setattr("sextant._shared.kube.client.apply.journal._DELETION_SECONDS", 0)
     await deploy(client, "shop", service())
     await client.patch(SERVICES, "db", {"metadata": {"finalizers": ["a.example/hold"]}}, "default")
     with pytest.raises(DevError, match=r"service/db .* still there .*finalizers: a.example/hold"):

@@ -5,17 +5,17 @@ import socket
 
 import pytest
 
-from sextant._diagnosis.sockets import parse_listeners
-from sextant._project.deploying.applying import revision_of
-from sextant._project.deploying.ports import LocalPorts, expose, reachable_ports, read_ownership
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant.api._workloads.rollout import find_problem, is_rolled_out
-from sextant.client.resources import CONFIGMAPS
-from sextant.cluster.layout import Layout
-from sextant.node.net.ownership import Ownership, ReservedPort
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._cluster.layout import Layout
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._shared.kube.kinds.workloads.rollout import find_problem, is_rolled_out
+from sextant._systems.kubernetes.node.net.ownership import Ownership, ReservedPort
+from sextant._tools.diagnosis.sockets import parse_listeners
+from sextant._tools.project.deploying.applying import revision_of
+from sextant._tools.project.deploying.ports import LocalPorts, expose, reachable_ports, read_ownership
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 
 
 def generated(port=8000):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant._project.deploying.excerpts import excerpt
+from sextant._tools.project.deploying.excerpts import excerpt
 
 
 def test_stack_frames_do_not_displace_their_messages():

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.deploying.target import Target
-from sextant._project.pipeline.assembly import assemble
-from sextant.cli.commands.dev import dev
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
+from sextant._tools.cli.commands.dev import dev
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.pipeline.assembly import assemble
 from tests.support.cli_runner import CliRunner
 
 COMPOSE = """\

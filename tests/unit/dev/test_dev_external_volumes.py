@@ -8,29 +8,29 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._compose.cluster.reading import service_options
-from sextant._compose.cluster.removal import Remover
-from sextant._compose.cluster.session import Session
-from sextant._compose.workloads.removing import _remove_volumes
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.target import Target
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.pipeline.external_claims import require_external
-from sextant._project.pipeline.placement import Placer
-from sextant._project.records import Record, read_record, write_record
-from sextant._project.workloads.volumes import claim as new_claim
-from sextant._project.workloads.volumes import mounted_anonymously
-from sextant.apimachinery import meta
-from sextant.cli._compose.syntax import default_settings
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.cache import BuildCache
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.resources import PERSISTENTVOLUMECLAIMS
+from sextant._tools.cli.compose.syntax import default_settings
+from sextant._tools.compose.cluster.reading import service_options
+from sextant._tools.compose.cluster.removal import Remover
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.workloads.removing import _remove_volumes
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.pipeline.external_claims import require_external
+from sextant._tools.project.pipeline.placement import Placer
+from sextant._tools.project.records import Record, read_record, write_record
+from sextant._tools.project.workloads.volumes import claim as new_claim
+from sextant._tools.project.workloads.volumes import mounted_anonymously
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 pytestmark = pytest.mark.slow
 

@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from sextant._project.copy_back import fetched, interpreters
-from sextant._project.copy_back.folder import Folder
-from sextant._project.errors import DevError
-from sextant.foundation.programs import find_program
+from sextant._shared.foundation.programs import find_program
+from sextant._tools.project.copy_back import fetched, interpreters
+from sextant._tools.project.copy_back.folder import Folder
+from sextant._tools.project.errors import DevError
 from tests.support import written_files
 from tests.unit.dev.test_dev_copy_back import write
 

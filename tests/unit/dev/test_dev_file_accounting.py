@@ -9,15 +9,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.copy_back import CopyBack, Occasion, application_data, archives, copier
-from sextant._project.copy_back.declarations import FILE_NAME, Declarations
-from sextant._project.errors import DevError
-from sextant._project.sources.languages.detection import ignore_rules
-from sextant._project.sources.watching import take_snapshot
-from sextant._project.sync.planning import SyncedFile
-from sextant.dev._pipeline.advice import uncopied_sources
-from sextant.foundation.programs import find_program
-from sextant.images.building.dockerignore import DockerIgnore
+from sextant._shared.foundation.programs import find_program
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._tools.dev.pipeline.advice import uncopied_sources
+from sextant._tools.project.copy_back import CopyBack, Occasion, application_data, archives, copier
+from sextant._tools.project.copy_back.declarations import FILE_NAME, Declarations
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.languages.detection import ignore_rules
+from sextant._tools.project.sources.watching import take_snapshot
+from sextant._tools.project.sync.planning import SyncedFile
 from tests.support.clusters import until
 from tests.support.written_files import DECLARATIONS, generate, lost, set_aside, write_all
 from tests.unit.dev.test_dev_copy_back import Project, write

@@ -4,12 +4,12 @@ import subprocess
 
 import pytest
 
-from sextant._project.builds.building import input_snapshot
-from sextant._project.manifests.local_files import local_file_names
-from sextant._project.manifests.rendering import input_files
-from sextant._project.sources.credentials import withheld_files
-from sextant._project.sources.project import find_sources
-from sextant.images.building.run_inputs import may_consume
+from sextant._shared.images.building.run_inputs import may_consume
+from sextant._tools.project.builds.building import input_snapshot
+from sextant._tools.project.manifests.local_files import local_file_names
+from sextant._tools.project.manifests.rendering import input_files
+from sextant._tools.project.sources.credentials import withheld_files
+from sextant._tools.project.sources.project import find_sources
 from tests.support.gitops_sources import write_tree
 
 KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nabcd\n-----END OPENSSH PRIVATE KEY-----\n"

@@ -8,23 +8,23 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds.building import Artifact, source_snapshot
-from sextant._project.deploying.logs import LogFollower
-from sextant._project.manifests import workloads
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sources.watch_rules import WatchAction, WatchRule
-from sextant._project.sync.planning import SyncedFile, outside_context, plan_files
-from sextant._project.sync.supervisor import SUPERVISOR, supervise
-from sextant.dev.filesync.image_diff import plan_image_update
-from sextant.dev.filesync.reloading import Reloading, detect_reloading
-from sextant.dev.filesync.syncer import Syncer
-from sextant.dev.filesync.transfer import Container, Outcome, SyncError
-from sextant.foundation import inotify
-from sextant.images.building.builder import build_image, extend_image
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.layers import Entry
-from sextant.images.building.recipe import Copy, Recipe
-from sextant.images.content import ContentStore
+from sextant._shared.foundation.linux import inotify
+from sextant._shared.images.building.builder import build_image, extend_image
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.layers import Entry
+from sextant._shared.images.building.recipe import Copy, Recipe
+from sextant._shared.images.content import ContentStore
+from sextant._tools.dev.filesync.image_diff import plan_image_update
+from sextant._tools.dev.filesync.reloading import Reloading, detect_reloading
+from sextant._tools.dev.filesync.syncer import Syncer
+from sextant._tools.dev.filesync.transfer import Container, Outcome, SyncError
+from sextant._tools.project.builds.building import Artifact, source_snapshot
+from sextant._tools.project.deploying.logs import LogFollower
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
+from sextant._tools.project.sync.planning import SyncedFile, outside_context, plan_files
+from sextant._tools.project.sync.supervisor import SUPERVISOR, supervise
 
 DOCKERFILE = "FROM node\nWORKDIR /app\nCOPY package.json .\nRUN npm install\nCOPY . .\n"
 SCRIPTS = {

@@ -4,19 +4,19 @@ import json
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.deploying.target import Target
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.manifests.ordering import Stage, StartQueue
-from sextant._project.workloads.lifecycle import DEPENDS_ON_ANNOTATION
-from sextant.client.resources import DEPLOYMENTS, SERVICES
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.failures import FailedStartError
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.cache import BuildCache
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.client.resources import DEPLOYMENTS, SERVICES
+from sextant._tools.dev.pipeline.failures import FailedStartError
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.manifests.ordering import Stage, StartQueue
+from sextant._tools.project.workloads.lifecycle import DEPENDS_ON_ANNOTATION
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 
 def server(name, depends_on="", image="good"):

@@ -4,15 +4,15 @@ import errno
 
 import pytest
 
-from sextant._project.deploying.applying import Applied
-from sextant._project.deploying.rollout import Rollout
-from sextant._project.deploying.target import explain_full_disk
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant.client.resources import NODES, PODS, SERVICEACCOUNTS
-from sextant.cluster.layout import Layout
-from sextant.images.building.steps import BuildError
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.kube.client.resources import NODES, PODS, SERVICEACCOUNTS
+from sextant._tools.project.deploying.applying import Applied
+from sextant._tools.project.deploying.rollout import Rollout
+from sextant._tools.project.deploying.target import explain_full_disk
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 
 @pytest.mark.parametrize(

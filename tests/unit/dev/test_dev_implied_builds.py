@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.manifests import workloads
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.manifests import workloads
 from tests.support.compose_projects import write_project
 
 COMPOSE = "services: {db: {image: postgres}, app: {image: my-app, ports: ['13000:5000']}}"

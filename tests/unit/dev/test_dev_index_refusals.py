@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from sextant._project.errors import DevError
-from sextant.dev.delivery.dependencies import _refusal_of, install_dependencies
+from sextant._tools.dev.delivery.dependencies import _refusal_of, install_dependencies
+from sextant._tools.project.errors import DevError
 
 pytestmark = pytest.mark.slow
 

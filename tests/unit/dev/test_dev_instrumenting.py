@@ -9,17 +9,17 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds import instrumenting
-from sextant._project.builds.building import Artifact
-from sextant._project.builds.instrumenting import Instrumenter, detect_language, find_obstacle
-from sextant._project.builds.release import Project, Release
-from sextant._project.errors import Cause, DevError
-from sextant._project.manifests import workloads
-from sextant._project.sources.project import BuildKind, Source
-from sextant.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON
-from sextant.addons.instrumentation.image import build_distribution
-from sextant.apimachinery.status import StatusError
-from sextant.images.errors import UnavailableError
+from sextant._cluster.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON
+from sextant._cluster.addons.instrumentation.image import build_distribution
+from sextant._shared.images.errors import UnavailableError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._tools.project.builds import instrumenting
+from sextant._tools.project.builds.building import Artifact
+from sextant._tools.project.builds.instrumenting import Instrumenter, detect_language, find_obstacle
+from sextant._tools.project.builds.release import Project, Release
+from sextant._tools.project.errors import Cause, DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.sources.project import BuildKind, Source
 
 
 def artifact(folder, command="python app.py", env=(), files=()):

@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from sextant._project.builds.building import Artifact
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.errors import DevError
-from sextant._project.sources.languages import generate_dockerfile
-from sextant._project.sources.project import BuildKind, Source
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._tools.project.builds.building import Artifact
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.languages import generate_dockerfile
+from sextant._tools.project.sources.project import BuildKind, Source
 from tests.support.peers import needs_peer
 
 MAIN = "package main\nfunc main() {}"

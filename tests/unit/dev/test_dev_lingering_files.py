@@ -6,22 +6,22 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._compose.workloads import removing
-from sextant._project.copy_back import application_data
-from sextant._project.copy_back.left_files import Holder, Listing, file_nodes
-from sextant._project.copy_back.pods import _reader, execute
-from sextant._project.deploying.job_files import name_job_files
-from sextant._project.errors import DevError
-from sextant._project.records import Record
-from sextant._project.trust.approval import Trust
-from sextant.api._projects import REVISION_ANNOTATION, SERVICE_ANNOTATION, SOURCES_ANNOTATION
-from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FILES, annotation
-from sextant.apimachinery.status import failure
-from sextant.cli.commands.dev import dev
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.dev.filesync.syncer import _is_starting
-from sextant.foundation.clock import VirtualClock
-from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.apimachinery.status import failure
+from sextant._shared.kube.kinds.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FILES, annotation
+from sextant._shared.kube.kinds.projects import REVISION_ANNOTATION, SERVICE_ANNOTATION, SOURCES_ANNOTATION
+from sextant._shared.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._tools.cli.commands.dev import dev
+from sextant._tools.compose.workloads import removing
+from sextant._tools.dev.filesync.syncer import _is_starting
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.copy_back import application_data
+from sextant._tools.project.copy_back.left_files import Holder, Listing, file_nodes
+from sextant._tools.project.copy_back.pods import _reader, execute
+from sextant._tools.project.deploying.job_files import name_job_files
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.records import Record
+from sextant._tools.project.trust.approval import Trust
 from tests.support.cli_runner import CliRunner
 
 
@@ -114,7 +114,7 @@ async def test_a_node_that_may_have_files_and_does_not_tell_is_not_taken_for_emp
     tmp_path, monkeypatch, is_removal, nodes, ready, failing, code, warning
 ):
     record = None if nodes is None else Record("shop", "default", file_nodes=frozenset(nodes))
-    monkeypatch.setattr("sextant._project.copy_back.left_files.read_record", AsyncMock(return_value=record))
+    monkeypatch.setattr("sextant._tools.project.copy_back.left_files.read_record", AsyncMock(return_value=record))
     status = {
         "nodeInfo": {"containerRuntimeVersion": "sextant://1"},
         "conditions": [{"type": "Ready", "status": ready}],
@@ -153,8 +153,8 @@ def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch
             raise asyncio.CancelledError
 
     (tmp_path / "Dockerfile").write_text("FROM scratch")
-    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
-    monkeypatch.setattr("sextant.cli.commands.dev._run", run)
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._target", Mock())
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._run", run)
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d"), *flags], catch_exceptions=False)
     assert runs == [("", True), *later_runs]
     assert ("are in no image" in said.stderr) == (not flags)
@@ -179,10 +179,10 @@ def test_ctrl_c_at_a_terminal_offers_to_build_synced_edits_in(tmp_path, monkeypa
             raise ending
 
     (tmp_path / "Dockerfile").write_text("FROM scratch")
-    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
-    monkeypatch.setattr("sextant.cli.commands.dev._run", run)
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._target", Mock())
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._run", run)
     trust = Trust(confirm=AsyncMock(side_effect=[answer]))
-    monkeypatch.setattr("sextant._project.trust.asking.Trust", lambda **_: trust)
+    monkeypatch.setattr("sextant._tools.project.trust.asking.Trust", lambda **_: trust)
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d")], catch_exceptions=False)
     assert modes == (["", "--once"] if is_built else [""])
     assert ("are in no image" in said.stderr) == (not is_built)
@@ -205,8 +205,10 @@ async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkey
 @pytest.mark.parametrize("is_copied", [False, True])
 async def test_a_project_whose_files_may_be_left_is_neither_called_empty_nor_forgotten(monkeypatch, is_copied):
     said, forget = [], AsyncMock()
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.read_record", AsyncMock(return_value=Record("shop", "default")))
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.delete_record", forget)
+    monkeypatch.setattr(
+        "sextant._tools.dev.pipeline.pipeline.read_record", AsyncMock(return_value=Record("shop", "default"))
+    )
+    monkeypatch.setattr("sextant._tools.dev.pipeline.pipeline.delete_record", forget)
     pipeline = AsyncMock(progress=said.append)
     pipeline._deployer.prune.return_value = [], {}
     pipeline.data.copy_ended.return_value = is_copied

@@ -8,18 +8,18 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._diagnosis.listening import port_mismatch
-from sextant._diagnosis.sockets import application_sockets, listening_sockets
-from sextant._project.deploying.applying import Applied
-from sextant._project.deploying.listening import with_protocol, with_upstream
-from sextant._project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
-from sextant._project.deploying.rollout import Rollout
-from sextant._project.errors import Cause
-from sextant._project.manifests import workloads
-from sextant.api.pod_ports import DEBUG_PORT_ANNOTATION
-from sextant.client.resources import PODS
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.kube.client.resources import PODS
+from sextant._shared.kube.kinds.pod_ports import DEBUG_PORT_ANNOTATION
+from sextant._tools.diagnosis.listening import port_mismatch
+from sextant._tools.diagnosis.sockets import application_sockets, listening_sockets
+from sextant._tools.project.deploying.applying import Applied
+from sextant._tools.project.deploying.listening import with_protocol, with_upstream
+from sextant._tools.project.deploying.ports import Endpoint, LocalPorts, Protocol, expose
+from sextant._tools.project.deploying.rollout import Rollout
+from sextant._tools.project.errors import Cause
+from sextant._tools.project.manifests import workloads
+from sextant._tools.testkit.ports import free_port
 from tests.support.certificates import Authority
 
 CONTAINER = workloads.containers_of(workloads.generate_workload("web", 5173)[0])[0]
@@ -92,7 +92,9 @@ async def test_a_pod_that_hangs_up_as_it_is_replaced_does_not_hide_that_the_next
 
 
 async def test_a_port_is_asked_again_after_the_silence_of_a_pod_that_is_gone(monkeypatch):
-    monkeypatch.setattr("sextant._project.deploying.listening._ask", AsyncMock(side_effect=[None, b"HTTP/1.1 200"]))
+    monkeypatch.setattr(
+        "sextant._tools.project.deploying.listening._ask", AsyncMock(side_effect=[None, b"HTTP/1.1 200"])
+    )
     assert (await with_protocol(Endpoint("web", 8000), VirtualClock())).protocol is Protocol.HTTP
 
 
@@ -121,7 +123,7 @@ def test_the_advice_fits_the_sockets(sockets, remedy):
 
 async def test_a_debuggers_ports_are_not_the_applications(monkeypatch):
     sockets = [("127.0.0.1", 5679), ("127.0.0.1", 41234), ("127.0.0.1", 8000)]
-    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: sockets)
+    monkeypatch.setattr("sextant._tools.diagnosis.sockets.listening_sockets", lambda _: sockets)
     annotations = {f"{DEBUG_PORT_ANNOTATION}5679": "web"}
     assert await application_sockets({"metadata": {"uid": "1", "annotations": annotations}}) == sockets[2:]
     assert await application_sockets({"metadata": {"uid": "1"}}) == sockets
@@ -129,7 +131,7 @@ async def test_a_debuggers_ports_are_not_the_applications(monkeypatch):
 
 @pytest.mark.parametrize(("is_logging", "verdict"), [(False, "failed"), (True, "is not ready after 180 s")])
 async def test_a_program_at_rest_on_another_port_fails_before_the_timeout(monkeypatch, is_logging, verdict):
-    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: [("::", 3000)])
+    monkeypatch.setattr("sextant._tools.diagnosis.sockets.listening_sockets", lambda _: [("::", 3000)])
     status = {"containerStatuses": [{"name": "web", "state": {"running": {"startedAt": ""}}}]}
     metadata, spec = {"name": "web", "namespace": "a", "uid": "1"}, {"containers": [CONTAINER], "nodeName": "n"}
     pod = {"kind": "Pod", "metadata": metadata, "spec": spec, "status": status}
@@ -153,7 +155,7 @@ async def test_a_program_at_rest_on_another_port_fails_before_the_timeout(monkey
 
 @pytest.mark.parametrize(("seconds", "left", "status"), [(60, [], 0), (0, [503, 504, 404], 502)])
 async def test_a_proxy_is_ready_once_its_upstream_answers(monkeypatch, seconds, left, status):
-    monkeypatch.setattr("sextant._project.deploying.listening._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("sextant._tools.project.deploying.listening._RETRY_SECONDS", 0.01)
     statuses, said = [502, 503, 504, 404], []
 
     async def answer(reader, writer):
@@ -174,6 +176,6 @@ def test_a_carriage_return_in_a_mount_point_does_not_hide_a_pod(tmp_path, monkey
     (tmp_path / "1/mountinfo").write_bytes(
         b"1 0 8:1 / /a\rb\rc rw - ext4 /dev/sda1 rw\n2 0 8:1 /pods/u/log /dev/termination-log rw - ext4 /dev/sda1 rw\n"
     )
-    monkeypatch.setattr("sextant._diagnosis.sockets.Path", lambda _: tmp_path)
-    monkeypatch.setattr("sextant._diagnosis.sockets.parse_listeners", lambda _: [("::", 3000)])
+    monkeypatch.setattr("sextant._tools.diagnosis.sockets.Path", lambda _: tmp_path)
+    monkeypatch.setattr("sextant._tools.diagnosis.sockets.parse_listeners", lambda _: [("::", 3000)])
     assert listening_sockets("u") == [("::", 3000)]

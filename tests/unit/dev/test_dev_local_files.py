@@ -4,14 +4,14 @@ import base64
 
 import pytest
 
-from sextant._project.builds.contents import find_contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.manifests.local_files import mount_local_files
-from sextant._project.sources.boundary import OutsideProjectError
-from sextant.dev._exporting import export_manifests
+from sextant._tools.dev.exporting import export_manifests
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.manifests.local_files import mount_local_files
+from sextant._tools.project.sources.boundary import OutsideProjectError
 
 GO = {"go.mod": "module shop", "main.go": "package main\nfunc main() {}"}
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from sextant._diagnosis.sockets import application_sockets
-from sextant._project.builds.contents import find_contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.manifests import workloads
-from sextant._project.manifests.ordering import dependencies_of
-from sextant._project.pipeline.localhost import relay_published_ports
+from sextant._tools.diagnosis.sockets import application_sockets
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.manifests.ordering import dependencies_of
+from sextant._tools.project.pipeline.localhost import relay_published_ports
 
 COMPOSE = "services: {db: {image: a, ports: ['5433:5432']}, admin: {image: b, ports: ['8080:80', '80:81']}}"
 
@@ -25,7 +25,7 @@ async def test_published_ports_are_relayed_unless_the_program_may_need_them(tmp_
     assert workloads.containers_of(deployment)[0]["env"] == [{"name": "SEXTANT_LOCALHOST", "value": relays}]
     assert dependencies_of(deployment) == ["db"]
     sockets = [("127.0.0.1", 5433), ("::1", 5433), ("127.0.0.1", 3000)]
-    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: sockets)
+    monkeypatch.setattr("sextant._tools.diagnosis.sockets.listening_sockets", lambda _: sockets)
     assert await application_sockets({**deployment["spec"]["template"], "metadata": {"uid": "1"}}) == sockets[2:]
 
 

@@ -6,21 +6,21 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from sextant._project.builds.building import Artifact, source_snapshot
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.deploying.applying import Applied
-from sextant._project.errors import DevError
-from sextant._project.manifests.workloads import SYNC_ANNOTATION
-from sextant.api._project_updates import updates_in
-from sextant.cli.commands.dev import dev
-from sextant.client.resources import PODS
-from sextant.dev._pipeline.failures import FailedStartError
-from sextant.dev._pipeline.loop import WatchLoop
-from sextant.dev.filesync.transfer import Container, Outcome
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.resources import PODS
+from sextant._shared.kube.kinds.project_updates import updates_in
+from sextant._shared.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._tools.cli.commands.dev import dev
+from sextant._tools.dev.filesync.transfer import Container, Outcome
+from sextant._tools.dev.pipeline.failures import FailedStartError
+from sextant._tools.dev.pipeline.loop import WatchLoop
+from sextant._tools.project.builds.building import Artifact, source_snapshot
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.builds.updates import UpdateRecorder
+from sextant._tools.project.deploying.applying import Applied
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests.workloads import SYNC_ANNOTATION
 from tests.support.cli_runner import CliRunner
 
 pytestmark = pytest.mark.slow
@@ -152,12 +152,12 @@ def test_the_end_of_dev_names_the_edits_that_no_image_has(tmp_path, monkeypatch,
     session.run, session.loop.run, session.loop._pods = run, edit_and_interrupt, AsyncMock()
     container = Mock(syntax_error=AsyncMock(return_value=""), sync=AsyncMock(return_value=Outcome([])))
     session.loop._syncer._containers = Mock(return_value=[container])
-    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock(return_value=Mock(is_local=False)))
-    monkeypatch.setattr("sextant.client.endpoint.connect", Mock(return_value=AsyncMock()))
-    monkeypatch.setattr("sextant.dev._pipeline.loop.WatchLoop", Mock(return_value=session.loop))
-    for name in ("cluster.images.open_build_cache", "dev.debugging.session.DebugSession"):
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._target", Mock(return_value=Mock(is_local=False)))
+    monkeypatch.setattr("sextant._shared.kube.client.endpoint.connect", Mock(return_value=AsyncMock()))
+    monkeypatch.setattr("sextant._tools.dev.pipeline.loop.WatchLoop", Mock(return_value=session.loop))
+    for name in ("_cluster.images.open_build_cache", "_tools.dev.debugging.session.DebugSession"):
         monkeypatch.setattr(f"sextant.{name}", MagicMock())
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.Pipeline", MagicMock())
+    monkeypatch.setattr("sextant._tools.dev.pipeline.pipeline.Pipeline", MagicMock())
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "data")], catch_exceptions=False)
     note = "note: the synced edits of web are in no image, so a restart loses them; run dev again to build them in"
     advice = "note: with --build-on-exit, dev does that when it ends"

@@ -4,13 +4,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.deploying.node_support import check_node_support
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant.api import docker_annotations
-from sextant.apimachinery.status import failure
-from sextant.cluster.layout import Layout
-from sextant.node.machine.registration import Health, NodeInfo, node_status
+from sextant._cluster.layout import Layout
+from sextant._shared.kube.apimachinery.status import failure
+from sextant._shared.kube.kinds import docker_annotations
+from sextant._systems.kubernetes.node.machine.registration import Health, NodeInfo, node_status
+from sextant._tools.project.deploying.node_support import check_node_support
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
 
 
 async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(tmp_path):
@@ -22,11 +22,11 @@ async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(
 
 
 async def test_networks_that_cannot_be_separated_are_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: True)
+    monkeypatch.setattr("sextant._tools.project.deploying.node_support.is_loaded", lambda _: True)
     metadata = {"name": "db-networks", "annotations": {docker_annotations.BEST_EFFORT: "true"}}
     policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
     assert await check_node_support(Mock(), [policy], Layout(tmp_path)) == []
-    monkeypatch.setattr("sextant._project.deploying.node_support.is_loaded", lambda _: False)
+    monkeypatch.setattr("sextant._tools.project.deploying.node_support.is_loaded", lambda _: False)
     with pytest.raises(DevError, match="br_netfilter is missing"):
         await check_node_support(Mock(), [policy], Layout(tmp_path))
     (warning,) = await check_node_support(Mock(), [policy], Layout(tmp_path), ["networkpolicy/db-networks"])

@@ -5,22 +5,22 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds import building
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.deploying.applying import Applied
-from sextant._project.deploying.ports import Endpoint, Protocol
-from sextant._project.deploying.rollout import Rollout
-from sextant._project.errors import DevError
-from sextant._project.manifests.workloads import generate_workload
-from sextant._project.pipeline.image_advice import missing_image_hints
-from sextant._project.sources.languages import generate_dockerfile
-from sextant._project.sources.project import BuildKind, Source
-from sextant.client.resources import DEPLOYMENTS, PODS
-from sextant.cluster.images import NodeImageStore, NoNodeError
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.steps import BuildError
+from sextant._cluster.images import NodeImageStore, NoNodeError
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.kube.client.resources import DEPLOYMENTS, PODS
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds import building
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.deploying.applying import Applied
+from sextant._tools.project.deploying.ports import Endpoint, Protocol
+from sextant._tools.project.deploying.rollout import Rollout
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests.workloads import generate_workload
+from sextant._tools.project.pipeline.image_advice import missing_image_hints
+from sextant._tools.project.sources.languages import generate_dockerfile
+from sextant._tools.project.sources.project import BuildKind, Source
 
 CRASH = {"exitCode": 2, "startedAt": "1970-01-01T00:00:00Z", "finishedAt": "1970-01-01T00:00:04Z"}
 RUNNING = {"ready": True, "state": {"running": {"startedAt": "1970-01-01T00:00:05Z"}}}
@@ -61,7 +61,7 @@ class OnePod:
 
 async def test_a_workload_that_does_not_answer_is_described_by_its_sockets_and_log(monkeypatch):
     monkeypatch.setattr(
-        "sextant._project.deploying.rollout.application_sockets", AsyncMock(return_value=[("127.0.0.1", 80)])
+        "sextant._tools.project.deploying.rollout.application_sockets", AsyncMock(return_value=[("127.0.0.1", 80)])
     )
     observed = await OnePod(RUNNING, RUNNING, b"started").rollout.observe("app")
     assert observed == "; it listens on 127.0.0.1:80\nits last log lines:\n  started"
@@ -100,7 +100,7 @@ async def test_a_first_crash_is_seen_while_the_start_is_watched():
 
 
 async def test_a_crash_under_nodemon_fails_before_the_timeout(monkeypatch):
-    monkeypatch.setattr("sextant._project.deploying.rollout.application_sockets", AsyncMock(return_value=[]))
+    monkeypatch.setattr("sextant._tools.project.deploying.rollout.application_sockets", AsyncMock(return_value=[]))
     unready, log = RUNNING | {"ready": False}, b"Cannot find module\n[nodemon] app crashed - waiting for file changes"
     await (client := OnePod(unready, unready, log)).rollout.wait(600)
     assert "Cannot find module" in client.failures["pod/app"]
@@ -124,7 +124,7 @@ TRACEBACK = b"Traceback (most recent call last):\n" + b'  File "main.py"\n' * 50
     ids=["import", "lifespan", "django", "reloaded", "logged error", "own subprocess"],
 )
 async def test_only_a_crash_under_a_python_reloader_fails_before_the_timeout(monkeypatch, log, has_crashed):
-    monkeypatch.setattr("sextant._project.deploying.rollout.application_sockets", AsyncMock(return_value=[]))
+    monkeypatch.setattr("sextant._tools.project.deploying.rollout.application_sockets", AsyncMock(return_value=[]))
     unready = RUNNING | {"ready": False}
     await (client := OnePod(unready, unready, log)).rollout.wait(90)
     assert "ImportError: mail" in client.failures["pod/app"]
@@ -133,8 +133,8 @@ async def test_only_a_crash_under_a_python_reloader_fails_before_the_timeout(mon
 
 @pytest.mark.slow
 async def test_a_database_is_not_the_main_service(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.is_forwarded", AsyncMock(return_value=True))
-    monkeypatch.setattr("sextant._project.deploying.listening.open_stream", AsyncMock(side_effect=OSError))
+    monkeypatch.setattr("sextant._tools.dev.pipeline.pipeline.is_forwarded", AsyncMock(return_value=True))
+    monkeypatch.setattr("sextant._tools.project.deploying.listening.open_stream", AsyncMock(side_effect=OSError))
     release = Release(Mock(), {}, {}, endpoints=[Endpoint("db", 3306, 3306), Endpoint("api", 3001, 3001)])
     client = OnePod(RUNNING, RUNNING)
     pipeline = Pipeline(DevOptions(tmp_path, "shop"), Mock(layout=Layout(tmp_path)), client, Mock(root=tmp_path))
@@ -145,9 +145,9 @@ async def test_a_database_is_not_the_main_service(tmp_path, monkeypatch):
 @pytest.mark.parametrize("has_good_version", [False, True])
 async def test_a_proxy_without_its_upstream_is_not_ready(tmp_path, monkeypatch, has_good_version):
     proxy = Endpoint("proxy", 8080, 80, Protocol.HTTP, gateway_status=502)
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.is_forwarded", AsyncMock(return_value=True))
-    monkeypatch.setattr("sextant._project.deploying.listening.with_protocol", AsyncMock(return_value=proxy))
-    monkeypatch.setattr("sextant.dev._pipeline.pipeline.diagnosis_lines", AsyncMock(return_value=["diagnosis:"]))
+    monkeypatch.setattr("sextant._tools.dev.pipeline.pipeline.is_forwarded", AsyncMock(return_value=True))
+    monkeypatch.setattr("sextant._tools.project.deploying.listening.with_protocol", AsyncMock(return_value=proxy))
+    monkeypatch.setattr("sextant._tools.dev.pipeline.pipeline.diagnosis_lines", AsyncMock(return_value=["diagnosis:"]))
     observed = {"proxy": '\n  upstream: "http://10.1.0.7:8000/"', "api": "; it listens on 0.0.0.0:9000"}
     rollout = AsyncMock(**{"observe.side_effect": observed.get})
     rollout.pods_of.return_value = [{"status": {"podIP": "10.1.0.7"}}]

@@ -9,25 +9,25 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.removal import HOLDS_DATA
-from sextant._project.deploying.target import Target
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.pipeline.placement import Placer, running, settle
-from sextant._project.records import write_record
-from sextant._project.workloads import volumes
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, SERVICES
-from sextant.client.rest import RestClient
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile_builders import clear_cache
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile_builders import clear_cache
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, SERVICES
+from sextant._shared.kube.client.rest import RestClient
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.removal import HOLDS_DATA
+from sextant._tools.project.deploying.target import Target
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.pipeline.placement import Placer, running, settle
+from sextant._tools.project.records import write_record
+from sextant._tools.project.workloads import volumes
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 pytestmark = pytest.mark.slow
 

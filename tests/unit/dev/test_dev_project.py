@@ -8,18 +8,18 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from sextant._project.builds.building import _host_python
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.errors import DevError
-from sextant._project.manifests.rendering import find_manifests
-from sextant._project.sources.project import resource_name
-from sextant._project.sources.python_project import PythonProject, poetry_specifier
-from sextant._project.sources.watching import changed_files, take_snapshot
-from sextant.cli.main import cli
-from sextant.client.kubeconfig import single_user, write
-from sextant.dev._scaffold.files import create_project
-from sextant.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._tools.cli.main import cli
+from sextant._tools.dev.scaffold.files import create_project
+from sextant._tools.project.builds.building import _host_python
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests.rendering import find_manifests
+from sextant._tools.project.sources.project import resource_name
+from sextant._tools.project.sources.python_project import PythonProject, poetry_specifier
+from sextant._tools.project.sources.watching import changed_files, take_snapshot
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 

@@ -6,13 +6,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds.contents import find_contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.errors import DevError
-from sextant.cli.commands.dev import dev
-from sextant.cluster.layout import Layout
-from sextant.dev._pipeline.pipeline import Pipeline
-from sextant.images.building.steps import BuildError
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.steps import BuildError
+from sextant._tools.cli.commands.dev import dev
+from sextant._tools.dev.pipeline.pipeline import Pipeline
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.errors import DevError
 from tests.support.cli_runner import CliRunner
 
 COMPOSE = "services: {api: {build: .}, db: {image: 'postgres:16'}}"
@@ -112,8 +112,8 @@ def test_a_typo_does_not_replace_the_manifests(tmp_path):
 
 def test_the_command_keeps_its_first_choice(tmp_path, monkeypatch):
     project(tmp_path, {"backend": "acme/backend"})
-    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
-    monkeypatch.setattr("sextant.cli.commands.dev._run", run := AsyncMock())
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._target", Mock())
+    monkeypatch.setattr("sextant._tools.cli.commands.dev._run", run := AsyncMock())
     assert CliRunner().invoke(dev, [str(tmp_path)]).exit_code == 0
     assert run.call_args.args[0].choice.are_used is False
 

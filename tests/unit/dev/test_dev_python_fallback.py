@@ -5,16 +5,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds import python_fallback
-from sextant._project.builds.building import Artifact
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.pipeline import release_builder
-from sextant._project.sources.project import BuildKind
-from sextant.cluster.layout import Layout
-from sextant.images.building.cache import BuildCache
-from sextant.images.errors import UnavailableError
-from sextant.images.remote.access import Access
+from sextant._cluster.layout import Layout
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.errors import UnavailableError
+from sextant._shared.images.remote.access import Access
+from sextant._tools.project.builds import python_fallback
+from sextant._tools.project.builds.building import Artifact
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.pipeline import release_builder
+from sextant._tools.project.sources.project import BuildKind
 
 pytestmark = pytest.mark.slow
 

@@ -7,27 +7,27 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds import building
-from sextant._project.builds.building import Artifact
-from sextant._project.builds.contents import Contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Project, Release, read_project
-from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.errors import DevError
-from sextant._project.pipeline import release_builder
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.workloads.translation import Translation
-from sextant.api._project_updates import updates_in
-from sextant.cluster.layout import Layout
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError
-from sextant.images.building.builder import build_image
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile_builders import clear_cache
-from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.recipe import Copy, Recipe
-from sextant.images.building.steps import BuildError
-from sextant.images.remote.access import Access
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.images.building.builder import build_image
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile_builders import clear_cache
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.recipe import Copy, Recipe
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.kinds.project_updates import updates_in
+from sextant._tools.project.builds import building
+from sextant._tools.project.builds.building import Artifact
+from sextant._tools.project.builds.contents import Contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Project, Release, read_project
+from sextant._tools.project.builds.updates import UpdateRecorder
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.pipeline import release_builder
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.workloads.translation import Translation
 
 
 async def build(tmp_path, monkeypatch, build_artifact, sources=(), updates=None):

@@ -4,18 +4,9 @@ import asyncio
 
 import pytest
 
-from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.networks import join_networks
-from sextant._project.deploying.ownership import Owner
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.records import Record, write_record
-from sextant._project.trust.approval import Trust
-from sextant._project.workloads import volumes
-from sextant.api.docker_annotations import NETWORK_LABEL
-from sextant.client.discovery import Discovery
-from sextant.client.lookup import find
-from sextant.client.resources import (
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.resources import (
     CLUSTERROLES,
     CONFIGMAPS,
     DEPLOYMENTS,
@@ -24,7 +15,16 @@ from sextant.client.resources import (
     SECRETS,
     ResourceType,
 )
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.kinds.docker_annotations import NETWORK_LABEL
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.networks import join_networks
+from sextant._tools.project.deploying.ownership import Owner
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.records import Record, write_record
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.workloads import volumes
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow
@@ -71,7 +71,7 @@ async def test_the_operator_runs_until_it_has_finalized_its_objects(client):
 
 
 async def test_an_object_that_stays_is_not_called_deleted_and_keeps_its_operator(client, monkeypatch):
-    monkeypatch.setattr("sextant.client._apply.journal._DELETION_SECONDS", 0.1)
+    monkeypatch.setattr("sextant._shared.kube.client.apply.journal._DELETION_SECONDS", 0.1)
     said = []
     deployer = await deploy_operator(client, said)
     with pytest.raises(DevError, match=r"greeting/world is not deleted: .*example\.test/cleanup"):

@@ -6,23 +6,23 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds import building
-from sextant._project.manifests import rendering as manifests
-from sextant._project.manifests.private_copies import copy_kustomization
-from sextant._project.sources.boundary import Boundary, OutsideProjectError
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sources.python_project import PythonProject
-from sextant._project.sources.watching import take_snapshot
-from sextant._project.trust.approval import Trust
-from sextant._project.trust.sandbox import BuildSandbox
-from sextant.foundation.programs import run_program
-from sextant.images.building._secrets import BuildSecrets
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.host import host_layer
-from sextant.images.building.layers import store_layer
-from sextant.images.building.recipe import FromHost
-from sextant.images.content import ContentStore
-from sextant.images.remote.access import Access
+from sextant._shared.foundation.programs import run_program
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.host import host_layer
+from sextant._shared.images.building.layers import store_layer
+from sextant._shared.images.building.recipe import FromHost
+from sextant._shared.images.building.secrets import BuildSecrets
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.remote.access import Access
+from sextant._tools.project.builds import building
+from sextant._tools.project.manifests import rendering as manifests
+from sextant._tools.project.manifests.private_copies import copy_kustomization
+from sextant._tools.project.sources.boundary import Boundary, OutsideProjectError
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.sources.python_project import PythonProject
+from sextant._tools.project.sources.watching import take_snapshot
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.trust.sandbox import BuildSandbox
 from tests.support.peers import needs_peer
 
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from sextant._project.deploying.applying import Applied
-from sextant._project.deploying.rollout import Rollout
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant.client.resources import PODS, SERVICEACCOUNTS
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.http.messages import TransportError
+from sextant._shared.kube.client.resources import PODS, SERVICEACCOUNTS
+from sextant._shared.wire.http.messages import TransportError
+from sextant._tools.project.deploying.applying import Applied
+from sextant._tools.project.deploying.rollout import Rollout
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 pytestmark = pytest.mark.slow
 

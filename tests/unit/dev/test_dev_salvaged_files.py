@@ -9,12 +9,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.copy_back import archives, salvaged
-from sextant.cluster.layout import Layout
-from sextant.runtime.errors import FailedPreconditionError
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.pods import _salvage
-from sextant.runtime.pods.state import Container, State
+from sextant._cluster.layout import Layout
+from sextant._systems.containers.runtime.errors import FailedPreconditionError
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.pods import salvage
+from sextant._systems.containers.runtime.pods.state import Container, State
+from sextant._tools.project.copy_back import archives, salvaged
 from tests.support import written_files
 
 SPEC = {"containers": [{"name": "job", "image": "shop:1", "volumeMounts": [{"mountPath": "/app/settings"}]}]}
@@ -40,7 +40,7 @@ class Job:
         while self.app.stat().st_ctime_ns <= (self.app / "../../meta.json").stat().st_mtime_ns:
             self.app.touch()  # until the file system's clock has moved on, as it has when a container starts
         self.container = Container("1", "sandbox", CONFIG, "image", 0)
-        self.runtime = _salvage.Salvage(self.layout.runtime, snapshotter)
+        self.runtime = salvage.Salvage(self.layout.runtime, snapshotter)
         self.said = []
         self.dev().request([POD], {"shop:1": self.folder})
 
@@ -118,7 +118,7 @@ async def test_a_link_does_not_lead_out_of_the_layer(job, tmp_path):
 async def test_files_over_a_limit_wait_and_hold_up_further_containers(job, monkeypatch, limit):
     (job.app / "report").write_text("large")
     monkeypatch.setattr(*limit, 1)
-    monkeypatch.setattr(_salvage, "MAX_BYTES", 1)
+    monkeypatch.setattr(salvage, "MAX_BYTES", 1)
     assert await job.remove() == []
     assert f"stay in {job.layout.runtime}" in job.said[0]
     with pytest.raises(FailedPreconditionError, match="run 'sextant dev'"):

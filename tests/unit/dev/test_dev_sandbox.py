@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant._project.sources.boundary import Boundary
-from sextant._project.trust.sandbox import BuildSandbox
-from sextant.client.kubeconfig import single_user, write
+from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.trust.sandbox import BuildSandbox
 from tests.support.clusters import network_namespace
 from tests.support.peers import needs_peer
 
@@ -43,10 +43,10 @@ MARKERS = ("home/marker", "data/pki/marker", "config", "allowed/marker", "shop/m
 INSTALL = """
 import asyncio, sys
 from pathlib import Path
-from sextant._project.trust.approval import Trust
-from sextant._project.sources.boundary import Boundary
-from sextant.dev.delivery.dependencies import install_dependencies
-from sextant._project.trust.sandbox import BuildSandbox
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.dev.delivery.dependencies import install_dependencies
+from sextant._tools.project.trust.sandbox import BuildSandbox
 top = Path(sys.argv[1])
 trust = Trust(approves_all="yes" in sys.argv)
 sandbox = BuildSandbox(Boundary.of(top / "shop", [top / "allowed"]), top / "data", print, trust=trust)
@@ -201,15 +201,15 @@ def test_an_installed_tool_has_no_network(top, machine):
 
 def without_slirp(programs=""):
     """Return a script that installs on a machine that lacks slirp4netns."""
-    hidden = "import sextant.images.building._slirp_network as network; network.find_program = lambda _: ''\n"
+    hidden = "import sextant._shared.images.building.slirp_network as network; network.find_program = lambda _: ''\n"
     return hidden + programs + INSTALL
 
 
 OTHER_PIPS = {
     "module": "",
-    "path": "import sextant.dev.delivery.dependencies as user, pip, sys\n"
+    "path": "import sextant._tools.dev.delivery.dependencies as user, pip, sys\n"
     "user.pip_command = lambda: [sys.executable, '-P', pip.__path__[0]]\n",
-    "program": "import sextant.dev.delivery.dependencies as user, sys\n"
+    "program": "import sextant._tools.dev.delivery.dependencies as user, sys\n"
     "user.pip_command = lambda: [sys.prefix + '/bin/pip', '--python', sys.executable]\n",
 }
 

@@ -4,14 +4,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Release, read_project
-from sextant._project.deploying.target import Target, start_cluster
-from sextant._project.errors import DevError
-from sextant._project.pipeline.assembly import assemble
-from sextant.api._workloads.templates import pod_template
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.kube.kinds.workloads.templates import pod_template
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.deploying.target import Target, start_cluster
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.pipeline.assembly import assemble
 
 MACHINES, NODES = {"advertise_address": "192.0.2.1"}, {"nodes": 2}
 

@@ -5,15 +5,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.deploying.networks import join_networks, leave_other_networks
-from sextant._project.deploying.ownership import Owner
-from sextant.api.docker_annotations import TWIN_OF
-from sextant.apimachinery import meta
-from sextant.client.cache.indexer import Indexer
-from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, SERVICES
-from sextant.controllers.volumes.protection import FINALIZER, PVCProtectionController
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.cache.indexer import Indexer
+from sextant._shared.kube.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, SERVICES
+from sextant._shared.kube.kinds.docker_annotations import TWIN_OF
+from sextant._systems.kubernetes.controllers.volumes.protection import FINALIZER, PVCProtectionController
+from sextant._tools.project.deploying.networks import join_networks, leave_other_networks
+from sextant._tools.project.deploying.ownership import Owner
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 pytestmark = pytest.mark.slow
 

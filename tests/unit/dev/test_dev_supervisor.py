@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant._project.sync.planning import SyncedFile
-from sextant.dev.filesync.transfer import pack
-from sextant.foundation.programs import find_program
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.programs import find_program
+from sextant._tools.dev.filesync.transfer import pack
+from sextant._tools.project.sync.planning import SyncedFile
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import until
 from tests.support.privileges import why_unprivileged
 
@@ -27,7 +27,9 @@ class Sandbox:
         self.root, self.app = root, root / "my app.sh"
         (root / "run").mkdir()
         (root / "busybox").symlink_to(find_program("busybox"))
-        (root / "supervisor.sh").write_bytes((resources.files("sextant._project.sync") / "supervisor.sh").read_bytes())
+        (root / "supervisor.sh").write_bytes(
+            (resources.files("sextant._tools.project.sync") / "supervisor.sh").read_bytes()
+        )
         self.supervisor = [root / "busybox", "sh", root / "supervisor.sh"]
         self.started = []
 

@@ -2,22 +2,22 @@
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant._project.deploying import listening
-from sextant._project.deploying.applying import Deployer
-from sextant._project.deploying.ports import Endpoint
-from sextant._project.deploying.removal import HOLDS_DATA
-from sextant._project.errors import DevError
-from sextant._project.manifests import workloads
-from sextant._project.pipeline.image_advice import replaced_images
-from sextant._project.pipeline.placement import Placer
-from sextant._project.workloads import volumes
-from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
-from sextant.dev._pipeline.advice import migration_commands
-from sextant.dev.debugging.runtimes import Runtime, add_debugger
-from sextant.dev.debugging.session import _inherited_variables
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._shared.kube.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
+from sextant._tools.dev.debugging.runtimes import Runtime, add_debugger
+from sextant._tools.dev.debugging.session import _inherited_variables
+from sextant._tools.dev.pipeline.advice import migration_commands
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
+from sextant._tools.project.deploying import listening
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.ports import Endpoint
+from sextant._tools.project.deploying.removal import HOLDS_DATA
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.manifests import workloads
+from sextant._tools.project.pipeline.image_advice import replaced_images
+from sextant._tools.project.pipeline.placement import Placer
+from sextant._tools.project.workloads import volumes
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 
 
 @pytest.fixture

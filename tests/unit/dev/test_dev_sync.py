@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.builds.building import Artifact, BuildOptions, credential_files, source_snapshot
-from sextant._project.builds.contents import find_contents
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import Project, Release, unused_options
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sources.watch_rules import WatchAction, WatchRule
-from sextant._project.sync.planning import plan_files
-from sextant.dev._pipeline.loop import WatchLoop
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._tools.dev.pipeline.loop import WatchLoop
+from sextant._tools.project.builds.building import Artifact, BuildOptions, credential_files, source_snapshot
+from sextant._tools.project.builds.contents import find_contents
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import Project, Release, unused_options
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
+from sextant._tools.project.sync.planning import plan_files
 
 
 def fill(root, files):

@@ -4,19 +4,19 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds import building
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.toolbox import layout_beside
-from sextant._project.errors import DevError
-from sextant._project.pipeline import release_builder
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.sources.python_project import PythonProject
-from sextant.cluster.layout import Layout, default_data_dir
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.dev._pipeline.loop import announce
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.steps import UNCONFINED, BuildError, run_step
-from sextant.images.remote.access import Access
+from sextant._cluster.layout import Layout, default_data_dir
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.steps import UNCONFINED, BuildError, run_step
+from sextant._shared.images.remote.access import Access
+from sextant._tools.dev.pipeline.loop import announce
+from sextant._tools.project.builds import building
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.toolbox import layout_beside
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.pipeline import release_builder
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.sources.python_project import PythonProject
 
 
 def test_the_data_directory_is_found_by_its_kubeconfig(tmp_path):

@@ -5,20 +5,20 @@ import os
 
 import pytest
 
-from sextant._project.compose_file.loading import find_compose_files, load_model
-from sextant._project.copy_back.declarations import may_be_declared_data
-from sextant._project.manifests.rendering import find_manifests
-from sextant._project.sources.boundary import Boundary
-from sextant.client import kubeconfig
-from sextant.client._apply.manifests import read_manifests
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.preflight import require_protections
-from sextant.cluster.wiring.controlplane import _edges
-from sextant.foundation import _presence
-from sextant.foundation.errors import SextantError
-from sextant.images.building.dockerignore import find_ignore_file
-from sextant.images.remote.hosts import hosts_of
-from sextant.plan._schema_locations import UnavailableError, _read_file
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.preflight import require_protections
+from sextant._cluster.wiring.controlplane import _edges
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files import presence
+from sextant._shared.images.building.dockerignore import find_ignore_file
+from sextant._shared.images.remote.hosts import hosts_of
+from sextant._shared.kube.client import kubeconfig
+from sextant._shared.kube.client.apply.manifests import read_manifests
+from sextant._tools.plan.schema_locations import UnavailableError, _read_file
+from sextant._tools.project.compose_file.loading import find_compose_files, load_model
+from sextant._tools.project.copy_back.declarations import may_be_declared_data
+from sextant._tools.project.manifests.rendering import find_manifests
+from sextant._tools.project.sources.boundary import Boundary
 
 
 @pytest.fixture
@@ -40,11 +40,11 @@ def unreachable(tmp_path, monkeypatch):
 def test_only_what_is_not_there_is_missing(tmp_path, unreachable):
     (tmp_path / "file").touch()
     paths = [tmp_path, tmp_path / "file", tmp_path / "file/below", tmp_path / "absent"]
-    assert [_presence.exists(path) for path in paths] == [True, True, False, False]
-    assert [_presence.is_file(path) for path in paths] == [False, True, False, False]
-    assert [_presence.is_dir(path) for path in paths] == [True, False, False, False]
+    assert [presence.exists(path) for path in paths] == [True, True, False, False]
+    assert [presence.is_file(path) for path in paths] == [False, True, False, False]
+    assert [presence.is_dir(path) for path in paths] == [True, False, False, False]
     with pytest.raises(PermissionError):
-        _presence.exists(unreachable)
+        presence.exists(unreachable)
 
 
 def test_a_copy_of_manifests_does_not_leave_it_out(tmp_path, unreachable):

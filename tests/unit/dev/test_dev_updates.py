@@ -6,15 +6,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.updates import UpdateRecorder
-from sextant._project.errors import DevError
-from sextant._project.sources.project import BuildKind, Source
-from sextant.api._project_updates import RECORD_LABEL, updates_in
-from sextant.apimachinery.status import failure
-from sextant.console.web import _projects
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.images.building._secrets import BuildSecrets
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.images.building.secrets import BuildSecrets
+from sextant._shared.kube.apimachinery.status import failure
+from sextant._shared.kube.kinds.project_updates import RECORD_LABEL, updates_in
+from sextant._tools.console.web import projects as projects_module
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.updates import UpdateRecorder
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.project import BuildKind, Source
 
 SECRETS = BuildSecrets({"env": b"LICENCE='plum tree'\n"})
 WEB = Source("web", Path(), BuildKind.DOCKERFILE, build_args={"NPM_TOKEN": "quince", "MODE": "test"}, secrets=SECRETS)
@@ -66,7 +66,7 @@ async def test_the_console_shows_a_build_as_running_only_while_its_process_lives
         return {"items": [record | client.patch.await_args.args[2]] if resource.kind == "ConfigMap" else []}
 
     async def shown(now):
-        projects, _ = await _projects.read_projects(Mock(clock=VirtualClock(now), list=listed), "default")
+        projects, _ = await projects_module.read_projects(Mock(clock=VirtualClock(now), list=listed), "default")
         build = projects["shop", "default"].builds["web"]
         return build.outcome, build.time
 

@@ -5,8 +5,8 @@ import re
 from importlib import import_module
 from pathlib import Path
 
-from sextant._diagnosis import catalog, causes, collector, rules
-from sextant._diagnosis.catalog import BUILTIN_RULES
+from sextant._tools.diagnosis import catalog, causes, collector, rules
+from sextant._tools.diagnosis.catalog import BUILTIN_RULES
 
 CUSTOM_KINDS = {"DestinationRule", "EnvoyFilter", "Gateway", "GatewayClass", "VirtualService"}
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import orjson
 
-from sextant._diagnosis.findings import Code, Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.findings import Code, Evidence, Finding, ObjectRef
 
 
 def test_a_code_outlasts_rewording_and_is_not_in_json():

@@ -14,26 +14,26 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant._diagnosis import collector, report
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.engine_pods import as_usual_pods
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.health import workload_health
-from sextant._diagnosis.portcheck import ports_to_check
-from sextant._diagnosis.snapshot import group
-from sextant.api._containers import STATE_ANNOTATION
-from sextant.api.changes import Change, FieldChange
-from sextant.api.kinds import catalog
-from sextant.apimachinery import meta
-from sextant.apimachinery.gvk import parse_api_version
-from sextant.apimachinery.status import StatusError
-from sextant.client.discovery import Discovery
-from sextant.client.resources import ResourceType
-from sextant.client.rest import MERGE_PATCH
-from sextant.foundation import yamlio
-from sextant.mesh.model.kinds import definitions
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.manifests import apply_object
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.apimachinery.gvk import parse_api_version
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.rest import MERGE_PATCH
+from sextant._shared.kube.kinds.changes import Change, FieldChange
+from sextant._shared.kube.kinds.containers import STATE_ANNOTATION
+from sextant._shared.kube.kinds.kinds import catalog
+from sextant._systems.mesh.model.kinds import definitions
+from sextant._tools.diagnosis import collector, report
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.engine_pods import as_usual_pods
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.health import workload_health
+from sextant._tools.diagnosis.portcheck import ports_to_check
+from sextant._tools.diagnosis.snapshot import group
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.manifests import apply_object
 from tests.support.applications import obj
 from tests.support.effort import scaled
 from tests.support.validation import DRY_RUN, resource_of

@@ -5,16 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis import monitoring
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.engine_pods import as_usual_pods
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.listening import listeners
-from sextant._diagnosis.report import format_notes
-from sextant.api._containers import STATE_ANNOTATION
-from sextant.api.changes import Change, FieldChange
-from sextant.apimachinery import meta
-from sextant.metrics.promql.syntax.parser import parse
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import Change, FieldChange
+from sextant._shared.kube.kinds.containers import STATE_ANNOTATION
+from sextant._systems.prometheus.promql.syntax.parser import parse
+from sextant._tools.diagnosis import monitoring
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.engine_pods import as_usual_pods
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.listening import listeners
+from sextant._tools.diagnosis.report import format_notes
 from tests.support.applications import obj, probe, service
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import SERVED, access, every, running, text_of, thrice
 from tests.unit.diagnosis.test_diagnosis_rules import EDITED, NOW, api, app, crash, env, settings, snapshot

@@ -7,16 +7,16 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec import structs
 
-from sextant._diagnosis import collector
-from sextant._diagnosis.changes import leaves_alone
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.portcheck import ports_to_check
-from sextant._diagnosis.report import format_findings
-from sextant._diagnosis.rules import autoscaler
-from sextant._diagnosis.wording import kubectl
-from sextant.api.changes import RESTORED, ChangeList, FieldChange, Gap
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import RESTORED, ChangeList, FieldChange, Gap
+from sextant._tools.diagnosis import collector
+from sextant._tools.diagnosis.changes import leaves_alone
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.portcheck import ports_to_check
+from sextant._tools.diagnosis.report import format_findings
+from sextant._tools.diagnosis.rules import autoscaler
+from sextant._tools.diagnosis.wording import kubectl
 from tests.support.applications import obj, service, workload
 from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, change
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import text_of

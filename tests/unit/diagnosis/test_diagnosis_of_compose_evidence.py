@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.apps import PROJECT_KIND, apps
-from sextant._diagnosis.causes.permissions import access_of
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.log_analysis import Run, analyze
-from sextant._diagnosis.log_reader import run_of
-from sextant._diagnosis.log_records import parse_records
-from sextant._diagnosis.signatures import key_line
-from sextant._diagnosis.snapshot import Access
+from sextant._tools.diagnosis.apps import PROJECT_KIND, apps
+from sextant._tools.diagnosis.causes.permissions import access_of
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.log_analysis import Run, analyze
+from sextant._tools.diagnosis.log_reader import run_of
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.diagnosis.signatures import key_line
+from sextant._tools.diagnosis.snapshot import Access
 from tests.unit.diagnosis.test_diagnosis_of_compose_lookalikes import proxy
 from tests.unit.diagnosis.test_diagnosis_of_compose_projects import DB, SOURCES, fails, project, serves, uses
 from tests.unit.diagnosis.test_diagnosis_rules import NOW

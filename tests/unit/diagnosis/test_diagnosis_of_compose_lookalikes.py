@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.log_analysis import Run, analyze
-from sextant._diagnosis.log_records import parse_records
-from sextant._diagnosis.report import format_findings
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.log_analysis import Run, analyze
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.diagnosis.report import format_findings
 from tests.unit.diagnosis.test_diagnosis_of_compose_projects import NGINX, fails, project, serves
 from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago
 

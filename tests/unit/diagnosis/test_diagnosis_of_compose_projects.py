@@ -7,22 +7,22 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.apps import apps
-from sextant._diagnosis.causes.host_files import read_files
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.log_analysis import Run, analyze
-from sextant._diagnosis.log_records import parse_records
-from sextant._diagnosis.report import format_findings
-from sextant._diagnosis.snapshot import LogTail
-from sextant._project.compose_file.loading import load_model
-from sextant._project.sources.boundary import Boundary
-from sextant._project.workloads.completion import LocalNode, complete
-from sextant._project.workloads.translation import translate_model
-from sextant.api._projects import EXACT_ANNOTATION, PROJECT_LABEL
-from sextant.api.changes import FieldChange
-from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK, STOPPED
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._shared.kube.kinds.docker_annotations import NETWORK_LABEL, SHARED_NETWORK, STOPPED
+from sextant._shared.kube.kinds.projects import EXACT_ANNOTATION, PROJECT_LABEL
+from sextant._tools.diagnosis.apps import apps
+from sextant._tools.diagnosis.causes.host_files import read_files
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.log_analysis import Run, analyze
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.diagnosis.report import format_findings
+from sextant._tools.diagnosis.snapshot import LogTail
+from sextant._tools.project.compose_file.loading import load_model
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.workloads.completion import LocalNode, complete
+from sextant._tools.project.workloads.translation import translate_model
 from tests.support.applications import obj
 from tests.unit.diagnosis.test_diagnosis_of_causes import change
 from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago, event

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from sextant._diagnosis.apps import apps
-from sextant._diagnosis.container_variables import hides_values, reveal
-from sextant._docker.model.pod import describe_process, pod_template
-from sextant.api._containers import CONTAINER_LABEL, SCHEDULER, STATE_ANNOTATION, state_of
-from sextant.api.docker_annotations import HIDDEN_VALUE
+from sextant._shared.kube.kinds.containers import CONTAINER_LABEL, SCHEDULER, STATE_ANNOTATION, state_of
+from sextant._shared.kube.kinds.docker_annotations import HIDDEN_VALUE
+from sextant._systems.containers.docker.model.pod import describe_process, pod_template
+from sextant._tools.diagnosis.apps import apps
+from sextant._tools.diagnosis.container_variables import hides_values, reveal
 from tests.unit.diagnosis.test_diagnosis_rules import app, snapshot
 
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.network_errors import NETWORK_FAILURE
-from sextant._diagnosis.signatures import key_line
-from sextant.api.changes import FieldChange
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.network_errors import NETWORK_FAILURE
+from sextant._tools.diagnosis.signatures import key_line
 from tests.support.applications import ingress, job, obj, probe, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, change, notes_of, unready
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import (

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._diagnosis import collector, portcheck
-from sextant._diagnosis.engine import diagnose, namespaces_behind
-from sextant.client.resources import SECRETS
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client.resources import SECRETS
+from sextant._shared.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from sextant._tools.diagnosis import collector, portcheck
+from sextant._tools.diagnosis.engine import diagnose, namespaces_behind
 from tests.support.applications import obj, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import MOUNTED, POD, WEB, notes_of
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import (

@@ -7,17 +7,17 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
-from sextant._diagnosis.calls import calls_of
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.log_reader import _tail, read_log, run_of
-from sextant._diagnosis.pods import containers
-from sextant._diagnosis.report import format_findings, format_missing_flows
-from sextant._diagnosis.snapshot import Unreadable
-from sextant.api._containers import DROPPED_ANNOTATION, STATE_ANNOTATION
-from sextant.api._flows import FailedLookup, Flow, FlowReport, Outcome, Peer, peer_of
-from sextant.api._projects import COMPOSE_PROJECT_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION
-from sextant.api.changes import FieldChange
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._shared.kube.kinds.containers import DROPPED_ANNOTATION, STATE_ANNOTATION
+from sextant._shared.kube.kinds.flows import FailedLookup, Flow, FlowReport, Outcome, Peer, peer_of
+from sextant._shared.kube.kinds.projects import COMPOSE_PROJECT_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION
+from sextant._tools.diagnosis.calls import calls_of
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.log_reader import _tail, read_log, run_of
+from sextant._tools.diagnosis.pods import containers
+from sextant._tools.diagnosis.report import format_findings, format_missing_flows
+from sextant._tools.diagnosis.snapshot import Unreadable
 from tests.support.applications import init, obj, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import change
 from tests.unit.diagnosis.test_diagnosis_of_compose_evidence import HOME, WEB, request

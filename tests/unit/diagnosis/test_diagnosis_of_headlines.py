@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis import log_reader
-from sextant._diagnosis.engine import diagnose, notes
-from sextant.api.changes import Change, FieldChange
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import Change, FieldChange
+from sextant._tools.diagnosis import log_reader
+from sextant._tools.diagnosis.engine import diagnose, notes
 from tests.support.applications import ingress, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import MOUNTED, POD
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import access, every, running, text_of, thrice

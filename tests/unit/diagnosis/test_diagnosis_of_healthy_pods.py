@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.snapshot import Snapshot
 
 STARTED, STOPPED, BOOTED, RESTARTED, NOW = (f"2027-01-15T08:0{minute}:00Z" for minute in (0, 5, 6, 7, 8))
 SIDECAR = {

@@ -4,9 +4,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.report import format_verdict
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import Finding, ObjectRef
+from sextant._tools.diagnosis.report import format_verdict
 from tests.support.applications import ingress, obj, policy, probe, service, template, workload
 from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, notes_of
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import SERVED, every, running, text_of

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.snapshot import Unreadable
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.snapshot import Unreadable
 from tests.support.applications import ingress, obj, service
 from tests.unit.diagnosis.test_diagnosis_rules import NOW, REFUSED, api, app, env, named, snapshot
 

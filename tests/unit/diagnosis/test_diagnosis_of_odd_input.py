@@ -6,14 +6,14 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from sextant._diagnosis.changes import leaves_alone
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.log_records import parse_records
-from sextant._diagnosis.pods import containers
-from sextant._diagnosis.rules.crash import configuration_hints
-from sextant.api.changes import FieldChange
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._tools.diagnosis.changes import leaves_alone
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.diagnosis.pods import containers
+from sextant._tools.diagnosis.rules.crash import configuration_hints
 from tests.support.applications import obj, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import POD, WEB, change
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import THREAD, text_of

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.log_reader import _tail, run_of
-from sextant._diagnosis.pods import containers
-from sextant._diagnosis.report import format_findings
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.log_reader import _tail, run_of
+from sextant._tools.diagnosis.pods import containers
+from sextant._tools.diagnosis.report import format_findings
 from tests.unit.diagnosis.test_diagnosis_of_compose_evidence import request
 from tests.unit.diagnosis.test_diagnosis_of_compose_projects import project, serves
 from tests.unit.diagnosis.test_diagnosis_of_managed_clusters import ago

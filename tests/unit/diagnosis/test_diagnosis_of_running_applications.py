@@ -8,19 +8,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-from sextant._diagnosis import log_reader
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.health import workload_health
-from sextant._diagnosis.log_analysis import Run, analyze
-from sextant._diagnosis.log_records import parse_records
-from sextant._diagnosis.monitoring import spans_of_operations
-from sextant._diagnosis.pods import containers
-from sextant._diagnosis.report import format_findings
-from sextant._diagnosis.snapshot import FailingSpan, LogTail, OOMKills
-from sextant.api.changes import Change, FieldChange
-from sextant.apimachinery import meta
-from sextant.client.stored_telemetry import FailingOperation
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.stored_telemetry import FailingOperation
+from sextant._shared.kube.kinds.changes import Change, FieldChange
+from sextant._tools.diagnosis import log_reader
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.health import workload_health
+from sextant._tools.diagnosis.log_analysis import Run, analyze
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.diagnosis.monitoring import spans_of_operations
+from sextant._tools.diagnosis.pods import containers
+from sextant._tools.diagnosis.report import format_findings
+from sextant._tools.diagnosis.snapshot import FailingSpan, LogTail, OOMKills
 from tests.support.applications import obj, service
 from tests.unit.diagnosis.test_diagnosis_rules import FROM_SETTINGS, NOW, app, crash, env, named, settings, snapshot
 

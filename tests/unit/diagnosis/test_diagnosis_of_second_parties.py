@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.portcheck import serves_tls
-from sextant.api._containers import STATE_ANNOTATION
-from sextant.apimachinery import status
+from sextant._shared.kube.apimachinery import status
+from sextant._shared.kube.kinds.containers import STATE_ANNOTATION
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.portcheck import serves_tls
 from tests.support.applications import ingress, obj, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import POD, notes_of
 from tests.unit.diagnosis.test_diagnosis_of_compose_projects import DB, URL, fails, project, serves

@@ -4,13 +4,13 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant._diagnosis.collector import collect
-from sextant._diagnosis.engine import diagnose
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import load_client_config
-from sextant.client.resources import DEPLOYMENTS
-from sextant.simulation.cluster import Cluster, ClusterOptions
-from sextant.simulation.nodes import NodeSpec
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.resources import DEPLOYMENTS
+from sextant._tools.diagnosis.collector import collect
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.simulation.nodes import NodeSpec
 from tests.support.applications import workload
 
 pytestmark = pytest.mark.long

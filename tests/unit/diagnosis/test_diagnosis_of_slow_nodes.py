@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._diagnosis import collector
-from sextant._diagnosis.deadlines import NodeDeadline
-from sextant.cli.kubectl import why
+from sextant._tools.cli.kubectl import why
+from sextant._tools.diagnosis import collector
+from sextant._tools.diagnosis.deadlines import NodeDeadline
 from tests.unit.diagnosis.test_diagnosis_of_causes import WEB
 from tests.unit.diagnosis.test_diagnosis_rules import NOW, app, snapshot
 

@@ -8,13 +8,13 @@ from functools import partial
 import pytest
 from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
 
-from sextant._diagnosis import monitoring
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.telemetry.exporters.explorer import jaeger
-from sextant.telemetry.exporters.explorer.rows import span_rows
-from sextant.telemetry.exporters.explorer.store import Store
-from sextant.telemetry.pdata.items import write_value
+from sextant._systems.collector.exporters.explorer import jaeger
+from sextant._systems.collector.exporters.explorer.rows import span_rows
+from sextant._systems.collector.exporters.explorer.store import Store
+from sextant._systems.collector.pdata.items import write_value
+from sextant._tools.diagnosis import monitoring
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.snapshot import Snapshot
 
 NOW = 1_800_000_000 * 10**9
 TYPED = {

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.findings import ObjectRef
 from tests.support.applications import FORBIDDEN, RBAC, obj, policy, service, workload
 from tests.unit.diagnosis.test_diagnosis_of_causes import WEB, notes_of
 from tests.unit.diagnosis.test_diagnosis_of_running_applications import (

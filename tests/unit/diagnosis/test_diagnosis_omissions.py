@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
-from sextant._diagnosis.masking import without_secrets
-from sextant._diagnosis.rules import failing_span
-from sextant._diagnosis.snapshot import FailingSpan, Snapshot
-from sextant.foundation.tracing import OBJECT_UID
+from sextant._shared.foundation.tracing import OBJECT_UID
+from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.masking import without_secrets
+from sextant._tools.diagnosis.rules import failing_span
+from sextant._tools.diagnosis.snapshot import FailingSpan, Snapshot
 
 
 def pod(state=None, **variables):

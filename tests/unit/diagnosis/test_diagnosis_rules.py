@@ -5,12 +5,12 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from sextant._diagnosis.commands import fetched_hosts
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.rule import diagnosis_rule
-from sextant._diagnosis.snapshot import Alert, LogTail, Snapshot, group
-from sextant.node.machine.registration import Health, _own_conditions
+from sextant._systems.kubernetes.node.machine.registration import Health, _own_conditions
+from sextant._tools.diagnosis.commands import fetched_hosts
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.findings import Finding, ObjectRef
+from sextant._tools.diagnosis.rule import diagnosis_rule
+from sextant._tools.diagnosis.snapshot import Alert, LogTail, Snapshot, group
 from tests.support.applications import (
     IDLE,
     from_app,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant._diagnosis.snapshot import Snapshot
-from sextant._diagnosis.suspicions import _odd_variables, unsaved_data
-from sextant.addons.instrumentation.distributions import NODEJS
-from sextant.addons.instrumentation.injection import instrument
+from sextant._cluster.addons.instrumentation.distributions import NODEJS
+from sextant._cluster.addons.instrumentation.injection import instrument
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.diagnosis.suspicions import _odd_variables, unsaved_data
 
 
 def test_only_the_users_own_references_are_suspected():

@@ -8,17 +8,17 @@ import orjson
 import pytest
 from msgspec import structs
 
-from sextant._diagnosis.activity import lasting, waiting_clients
-from sextant._diagnosis.engine import diagnose, notes
-from sextant._diagnosis.engine_pods import as_usual_pods
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.log_reader import _tail, run_of
-from sextant._diagnosis.pods import containers
-from sextant._diagnosis.report import format_findings
-from sextant._diagnosis.snapshot import Activity, Process
-from sextant.api._containers import STATE_ANNOTATION
-from sextant.api.changes import FieldChange
-from sextant.apimachinery import meta
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._shared.kube.kinds.containers import STATE_ANNOTATION
+from sextant._tools.diagnosis.activity import lasting, waiting_clients
+from sextant._tools.diagnosis.engine import diagnose, notes
+from sextant._tools.diagnosis.engine_pods import as_usual_pods
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.log_reader import _tail, run_of
+from sextant._tools.diagnosis.pods import containers
+from sextant._tools.diagnosis.report import format_findings
+from sextant._tools.diagnosis.snapshot import Activity, Process
 from tests.support.applications import obj, probe, service
 from tests.unit.diagnosis.test_diagnosis_of_causes import POD, WEB, change, notes_of, unready
 from tests.unit.diagnosis.test_diagnosis_of_compose_projects import fails, project, serves

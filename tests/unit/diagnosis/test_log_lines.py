@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant._diagnosis.log_records import parse_records
-from sextant._project.deploying.excerpts import excerpt
-from sextant.telemetry.exporters.explorer.line_fields import fields_of
-from sextant.telemetry.receivers.pod_logs.multiline import Joiner
+from sextant._systems.collector.exporters.explorer.line_fields import fields_of
+from sextant._systems.collector.receivers.pod_logs.multiline import Joiner
+from sextant._tools.diagnosis.log_records import parse_records
+from sextant._tools.project.deploying.excerpts import excerpt
 
 LINES = [
     (9, '{"message":"Sending newsletter","level":200,"level_name":"INFO"}'),

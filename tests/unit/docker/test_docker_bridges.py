@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant._docker.container import Endpoint
-from sextant._docker.networks.bridges import Bridges, remove_bridges, set_default_route
-from sextant._docker.networks.ipam import Pool
-from sextant._docker.networks.network import Network
-from sextant._docker.networks.rules import GatewayPort, PublicPort
-from sextant.foundation.netns import open_socket
-from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.containers.docker.container import Endpoint
+from sextant._systems.containers.docker.networks.bridges import Bridges, remove_bridges, set_default_route
+from sextant._systems.containers.docker.networks.ipam import Pool
+from sextant._systems.containers.docker.networks.network import Network
+from sextant._systems.containers.docker.networks.rules import GatewayPort, PublicPort
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig, BridgeNetwork
 from tests.support.hosts import (
     caller_seen,
     listening,
@@ -98,7 +98,10 @@ async def test_a_container_reaches_its_network_published_ports_and_the_outside(t
 @pytest.mark.parametrize("iptables", ["iptables-nft", "iptables-legacy"])
 @on_own_host
 async def test_bridges_work_beside_dockers_firewall_and_leave_nothing(tmp_path, monkeypatch, iptables):
-    monkeypatch.setattr("sextant.runtime.net.hostfirewall.LEGACY_TABLES", Path("/proc/thread-self/net/ip_tables_names"))
+    monkeypatch.setattr(
+        "sextant._systems.containers.runtime.net.hostfirewall.LEGACY_TABLES",
+        Path("/proc/thread-self/net/ip_tables_names"),
+    )
     router = uplink(tmp_path)
     sh(f"{iptables} -P FORWARD DROP; {iptables} -N DOCKER-USER; {iptables} -A FORWARD -j DOCKER-USER")
     sh("echo 1 >/proc/sys/net/ipv4/ip_forward")

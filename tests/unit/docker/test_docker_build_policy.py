@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._docker.buildkit import policy
-from sextant._docker.buildkit.protocol import MESSAGES
-from sextant._docker.errors import ForbiddenError
+from sextant._systems.containers.docker.buildkit import policy
+from sextant._systems.containers.docker.buildkit.protocol import MESSAGES
+from sextant._systems.containers.docker.errors import ForbiddenError
 
 
 @pytest.mark.parametrize("is_restricted", [False, True])

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._docker.buildkit import exports, process, programs, settings
-from sextant._docker.buildkit.protocol import MESSAGES, read_map, write_map
-from sextant.runtime.config import RuntimeConfig
+from sextant._systems.containers.docker.buildkit import exports, process, programs, settings
+from sextant._systems.containers.docker.buildkit.protocol import MESSAGES, read_map, write_map
+from sextant._systems.containers.runtime.config import RuntimeConfig
 from tests.support.docker.images import write
 
 UNKNOWN_FIELD = b"\xa2\x06\x05later"

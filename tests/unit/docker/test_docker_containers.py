@@ -6,13 +6,13 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from sextant._docker.container import Container
-from sextant._docker.containers import names
-from sextant._docker.errors import ConflictError, InvalidParameterError
-from sextant._docker.model.config import merge_image, parse_create
-from sextant._docker.store.files import ContainerFiles, layer_key
-from sextant._docker.store.service import ContainerStore
-from sextant.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.docker.container import Container
+from sextant._systems.containers.docker.containers import names
+from sextant._systems.containers.docker.errors import ConflictError, InvalidParameterError
+from sextant._systems.containers.docker.model.config import merge_image, parse_create
+from sextant._systems.containers.docker.store.files import ContainerFiles, layer_key
+from sextant._systems.containers.docker.store.service import ContainerStore
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
 
 
 @pytest.mark.parametrize("name", ["a", "-ab", "a/b", "ab\n", "//ab", "é1"])

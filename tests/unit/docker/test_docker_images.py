@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant._docker.errors import DockerError, InvalidParameterError
-from sextant._docker.images import logins, names
-from sextant._docker.images.building.context import read_dockerfile
-from sextant._docker.images.building.transcript import Transcript
-from sextant._docker.images.changes import apply_changes
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.errors import InvalidArgumentError
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._systems.containers.docker.errors import DockerError, InvalidParameterError
+from sextant._systems.containers.docker.images import logins, names
+from sextant._systems.containers.docker.images.building.context import read_dockerfile
+from sextant._systems.containers.docker.images.building.transcript import Transcript
+from sextant._systems.containers.docker.images.changes import apply_changes
 
 
 @pytest.mark.parametrize("name", ["a:1", "me/a:1", "library/a/b:1", "host:5000/library/a:1"])

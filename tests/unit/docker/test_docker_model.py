@@ -7,12 +7,23 @@ from pathlib import Path
 
 import pytest
 
-from sextant._docker.errors import DockerError
-from sextant._docker.model import config, fields, health, logs, mounts, pod, ports, resources, restarts, security
-from sextant._docker.oci.seccomp import load_profile
-from sextant.runtime.spec.capabilities import ALL
+from sextant._systems.containers.docker.errors import DockerError
+from sextant._systems.containers.docker.model import (
+    config,
+    fields,
+    health,
+    logs,
+    mounts,
+    pod,
+    ports,
+    resources,
+    restarts,
+    security,
+)
+from sextant._systems.containers.docker.oci.seccomp import load_profile
+from sextant._systems.containers.runtime.spec.capabilities import ALL
 
-SOURCES = Path(__file__).parents[3] / "src/sextant/_docker"
+SOURCES = Path(__file__).parents[3] / "src/sextant/_systems/containers/docker"
 
 
 def create(host_config=None, **settings):

@@ -6,19 +6,19 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from sextant._docker.container import Container, Endpoint
-from sextant._docker.errors import DockerError
-from sextant._docker.model.decoding import convert
-from sextant._docker.networks import endpoints, etc_files, ipam, rules
-from sextant._docker.networks.names import look_up
-from sextant._docker.networks.network import MTU, NetworkRequest, new_network
-from sextant.cluster.layout import Layout
-from sextant.cluster.rootless._socket_broker import machine_brokers
-from sextant.foundation.lifecycle import running
-from sextant.node.dns import message as dns
-from sextant.node.dns.resolvconf import ResolverSettings
-from sextant.node.net._machine_network import MachineNetwork
-from sextant.runtime.net.netlink import RouteSocket
+from sextant._cluster.layout import Layout
+from sextant._cluster.rootless.socket_broker import machine_brokers
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.containers.docker.container import Container, Endpoint
+from sextant._systems.containers.docker.errors import DockerError
+from sextant._systems.containers.docker.model.decoding import convert
+from sextant._systems.containers.docker.networks import endpoints, etc_files, ipam, rules
+from sextant._systems.containers.docker.networks.names import look_up
+from sextant._systems.containers.docker.networks.network import MTU, NetworkRequest, new_network
+from sextant._systems.containers.runtime.net.netlink import RouteSocket
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.dns.resolvconf import ResolverSettings
+from sextant._systems.kubernetes.node.net.machine_network import MachineNetwork
 
 
 def network(**request):

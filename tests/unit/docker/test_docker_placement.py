@@ -8,21 +8,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._docker.container import Container, State
-from sextant._docker.containers.launch import Launch
-from sextant._docker.containers.supervisor import Supervisor
-from sextant._docker.errors import DockerError, InvalidParameterError
-from sextant._docker.model.config import parse_create
-from sextant._docker.store.service import Run
-from sextant._docker.volumes import host_paths
-from sextant.api._containers import SCHEDULER
-from sextant.foundation.clock import VirtualClock
-from sextant.node.eviction.ranking import pressure_rejection, rank
-from sextant.node.thresholds import STORAGE
-from sextant.runtime.errors import FailedPreconditionError
-from sextant.runtime.pods._owners import swapping_map
-from sextant.runtime.pods.state import RUNNING
-from sextant.runtime.spec.shared_folders import FOREIGN_IDS, restrict
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.kube.kinds.containers import SCHEDULER
+from sextant._systems.containers.docker.container import Container, State
+from sextant._systems.containers.docker.containers.launch import Launch
+from sextant._systems.containers.docker.containers.supervisor import Supervisor
+from sextant._systems.containers.docker.errors import DockerError, InvalidParameterError
+from sextant._systems.containers.docker.model.config import parse_create
+from sextant._systems.containers.docker.store.service import Run
+from sextant._systems.containers.docker.volumes import host_paths
+from sextant._systems.containers.runtime.errors import FailedPreconditionError
+from sextant._systems.containers.runtime.pods.owners import swapping_map
+from sextant._systems.containers.runtime.pods.state import RUNNING
+from sextant._systems.containers.runtime.spec.shared_folders import FOREIGN_IDS, restrict
+from sextant._systems.kubernetes.node.eviction.ranking import pressure_rejection, rank
+from sextant._systems.kubernetes.node.thresholds import STORAGE
 
 
 def container():

@@ -7,12 +7,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._docker.api.streams import create_exec
-from sextant._docker.container import Container, Endpoint, State
-from sextant._docker.networks import links
-from sextant._docker.streams.execs import Execs
-from sextant._docker.streams.stats import sample_stats
-from sextant.runtime.pods.state import RUNNING
+from sextant._systems.containers.docker.api.streams import create_exec
+from sextant._systems.containers.docker.container import Container, Endpoint, State
+from sextant._systems.containers.docker.networks import links
+from sextant._systems.containers.docker.streams.execs import Execs
+from sextant._systems.containers.docker.streams.stats import sample_stats
+from sextant._systems.containers.runtime.pods.state import RUNNING
 
 
 def running(name, **fields):

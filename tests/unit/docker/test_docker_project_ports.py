@@ -6,19 +6,19 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from sextant._compose import ports
-from sextant._docker.container import Container
-from sextant._docker.model.extension import ContainerExtension
-from sextant._docker.model.ports import Binding
-from sextant._docker.networks.port_rights import Access, PortRights, is_kept_from_projects
-from sextant.api._projects import PUBLISHES_ANNOTATION
-from sextant.cluster.layout import Layout
-from sextant.cluster.port_table import port_table
-from sextant.cluster.settings import ClusterSettings
-from sextant.foundation._unix_sockets import short_address
-from sextant.node.net.ownership import Ownership
-from sextant.wire._lent_ports import hand_over, is_own, mark_as_own
-from sextant.wire.relayed import relay_source, relayed_sender
+from sextant._cluster.layout import Layout
+from sextant._cluster.port_table import port_table
+from sextant._cluster.settings import ClusterSettings
+from sextant._shared.foundation.unix_sockets import short_address
+from sextant._shared.kube.kinds.projects import PUBLISHES_ANNOTATION
+from sextant._shared.wire.lent_ports import hand_over, is_own, mark_as_own
+from sextant._shared.wire.relayed import relay_source, relayed_sender
+from sextant._systems.containers.docker.container import Container
+from sextant._systems.containers.docker.model.extension import ContainerExtension
+from sextant._systems.containers.docker.model.ports import Binding
+from sextant._systems.containers.docker.networks.port_rights import Access, PortRights, is_kept_from_projects
+from sextant._systems.kubernetes.node.net.ownership import Ownership
+from sextant._tools.compose import ports
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has a node")
 

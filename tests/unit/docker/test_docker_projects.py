@@ -9,14 +9,14 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from sextant._docker.api.dispatch import ROUTES
-from sextant._docker.errors import ForbiddenError
-from sextant._docker.projects.containers import actions_between, containers_of
-from sextant._docker.projects.routes import routes_of
-from sextant.api._projects import PROJECT_LABEL
-from sextant.api.docker_annotations import DOCKER_VIEW
-from sextant.cri.annotations import DOCKER_SOCKET
-from sextant.runtime.pods._docker_sockets import link
+from sextant._shared.cri.annotations import DOCKER_SOCKET
+from sextant._shared.kube.kinds.docker_annotations import DOCKER_VIEW
+from sextant._shared.kube.kinds.projects import PROJECT_LABEL
+from sextant._systems.containers.docker.api.dispatch import ROUTES
+from sextant._systems.containers.docker.errors import ForbiddenError
+from sextant._systems.containers.docker.projects.containers import actions_between, containers_of
+from sextant._systems.containers.docker.projects.routes import routes_of
+from sextant._systems.containers.runtime.pods.docker_sockets import link
 from tests.unit.dev import test_dev_compose_keys
 
 project = test_dev_compose_keys.project

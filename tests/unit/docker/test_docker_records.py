@@ -9,14 +9,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._docker.container import Container
-from sextant._docker.images.catalog import Claim
-from sextant._docker.images.service import Images
-from sextant._docker.model.decoding import convert
-from sextant._docker.networks.catalog import Catalog
-from sextant._docker.networks.network import NetworkRequest
-from sextant.foundation.clock import SystemClock
-from sextant.runtime.image.store import Image
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.containers.docker.container import Container
+from sextant._systems.containers.docker.images.catalog import Claim
+from sextant._systems.containers.docker.images.service import Images
+from sextant._systems.containers.docker.model.decoding import convert
+from sextant._systems.containers.docker.networks.catalog import Catalog
+from sextant._systems.containers.docker.networks.network import NetworkRequest
+from sextant._systems.containers.runtime.image.store import Image
 
 IMAGE = Image(id="sha256:" + "a" * 64, manifest="sha256:" + "b" * 64, size=0, user="", chain_id="")
 

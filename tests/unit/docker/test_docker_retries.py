@@ -5,14 +5,14 @@ import contextlib
 import errno
 from types import SimpleNamespace
 
-from sextant._docker.container import Container, State
-from sextant._docker.containers import supervisor
-from sextant._docker.model.extension import ContainerExtension
-from sextant._docker.model.ports import Binding
-from sextant._docker.networks import ports
-from sextant._docker.networks.listeners import Listener
-from sextant._docker.networks.port_rights import Access
-from sextant.foundation.clock import VirtualClock
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.containers.docker.container import Container, State
+from sextant._systems.containers.docker.containers import supervisor
+from sextant._systems.containers.docker.model.extension import ContainerExtension
+from sextant._systems.containers.docker.model.ports import Binding
+from sextant._systems.containers.docker.networks import ports
+from sextant._systems.containers.docker.networks.listeners import Listener
+from sextant._systems.containers.docker.networks.port_rights import Access
 
 
 async def test_a_restart_that_fails_before_its_launch_shows_the_cause(monkeypatch):

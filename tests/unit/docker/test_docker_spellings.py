@@ -2,14 +2,14 @@
 
 import pytest
 
-from sextant._docker.errors import InvalidParameterError
-from sextant._docker.filters import Filters
-from sextant._docker.images.changes import apply_changes
-from sextant._docker.model.config import parse_create
-from sextant._docker.model.decoding import decode, parse_json
-from sextant._docker.model.signals import parse_signal
-from sextant._docker.networks.network import NetworkRequest
-from sextant._docker.times import SECOND, parse_time
+from sextant._systems.containers.docker.errors import InvalidParameterError
+from sextant._systems.containers.docker.filters import Filters
+from sextant._systems.containers.docker.images.changes import apply_changes
+from sextant._systems.containers.docker.model.config import parse_create
+from sextant._systems.containers.docker.model.decoding import decode, parse_json
+from sextant._systems.containers.docker.model.signals import parse_signal
+from sextant._systems.containers.docker.networks.network import NetworkRequest
+from sextant._systems.containers.docker.times import SECOND, parse_time
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("+7", 7), ("1970-01-02Z", 86400), ("1970-01-02+01:00", 82800)])

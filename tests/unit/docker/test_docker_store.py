@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._docker.container import Container
-from sextant._docker.objects import Records
-from sextant._docker.store.service import ContainerStore
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.containers.docker.container import Container
+from sextant._systems.containers.docker.objects import Records
+from sextant._systems.containers.docker.store.service import ContainerStore
 
 
 def new_store(directory, tasks):

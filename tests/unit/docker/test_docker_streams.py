@@ -11,14 +11,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._docker.errors import DockerError
-from sextant._docker.files.changes import ADDED, DELETED, MODIFIED, compare
-from sextant._docker.files.compression import decompressed
-from sextant._docker.streams import logs
-from sextant._docker.streams.clients import copy_input, parse_detach_keys
-from sextant.cri._logs import files
-from sextant.foundation.clock import SystemClock
-from sextant.runtime.monitor.log import STDOUT, Log
+from sextant._shared.cri.logs import files
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.containers.docker.errors import DockerError
+from sextant._systems.containers.docker.files.changes import ADDED, DELETED, MODIFIED, compare
+from sextant._systems.containers.docker.files.compression import decompressed
+from sextant._systems.containers.docker.streams import logs
+from sextant._systems.containers.docker.streams.clients import copy_input, parse_detach_keys
+from sextant._systems.containers.runtime.monitor.log import STDOUT, Log
 
 
 def read(path, run_ended=None, **query):

@@ -5,14 +5,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._docker.api.calls import Call
-from sextant._docker.api.volumes import prune_volumes
-from sextant._docker.errors import InvalidParameterError
-from sextant._docker.filters import Filters
-from sextant._docker.model.extension import VolumeExtension
-from sextant._docker.volumes.catalog import Catalog
-from sextant._docker.volumes.volume import Volume
-from sextant.api._projects import PROJECT_LABEL
+from sextant._shared.kube.kinds.projects import PROJECT_LABEL
+from sextant._systems.containers.docker.api.calls import Call
+from sextant._systems.containers.docker.api.volumes import prune_volumes
+from sextant._systems.containers.docker.errors import InvalidParameterError
+from sextant._systems.containers.docker.filters import Filters
+from sextant._systems.containers.docker.model.extension import VolumeExtension
+from sextant._systems.containers.docker.volumes.catalog import Catalog
+from sextant._systems.containers.docker.volumes.volume import Volume
 
 MOUNT = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
 

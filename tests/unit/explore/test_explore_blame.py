@@ -5,16 +5,16 @@ from unittest.mock import AsyncMock
 import orjson
 import pytest
 
-from sextant.explore._blame import harmful_writes
-from sextant.explore.calls import Call
-from sextant.explore.canonical import Names
-from sextant.explore.oracle import WRONGLY_DELETED, Difference
-from sextant.explore.proxy import FaultProxy
-from sextant.explore.records import Lifetime, ObjectId, Record
-from sextant.explore.report import text_report
-from sextant.explore.results import Exploration, Result, Verdict
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Response
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Response
+from sextant._tools.explore.blame import harmful_writes
+from sextant._tools.explore.calls import Call
+from sextant._tools.explore.canonical import Names
+from sextant._tools.explore.oracle import WRONGLY_DELETED, Difference
+from sextant._tools.explore.proxy import FaultProxy
+from sextant._tools.explore.records import Lifetime, ObjectId, Record
+from sextant._tools.explore.report import text_report
+from sextant._tools.explore.results import Exploration, Result, Verdict
 
 JOB, SERVICE = "/apis/batch/v1/namespaces/a/jobs/work", "/api/v1/namespaces/a/services/work"
 

@@ -7,12 +7,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.explore import _connection
+from sextant._tools.explore import connection
 
 
 @pytest.fixture(autouse=True)
 def _as_on_windows(monkeypatch):
-    monkeypatch.setattr(_connection, "_CAN_PASS_SOCKETS", False)
+    monkeypatch.setattr(connection, "_CAN_PASS_SOCKETS", False)
 
 
 async def test_only_the_caller_with_the_secret_is_the_worker():
@@ -27,7 +27,7 @@ async def test_only_the_caller_with_the_secret_is_the_worker():
         worker.close()
         return SimpleNamespace(returncode=None)
 
-    reader, writer = await _connection.connect_to_worker(start)
+    reader, writer = await connection.connect_to_worker(start)
     assert await reader.read() == b"result"
     writer.close()
 
@@ -37,16 +37,16 @@ async def test_a_worker_that_dies_is_not_awaited():
         return SimpleNamespace(returncode=3)
 
     with pytest.raises(ConnectionError, match="code 3"):
-        await _connection.connect_to_worker(start)
+        await connection.connect_to_worker(start)
 
 
 async def test_a_worker_that_never_calls_is_killed(monkeypatch):
-    monkeypatch.setattr(_connection, "_CALL_SECONDS", 0)
+    monkeypatch.setattr(connection, "_CALL_SECONDS", 0)
     worker = Mock(returncode=None)
 
     async def start(stdin):
         return worker
 
     with pytest.raises(ConnectionError, match="did not connect in 0 seconds"):
-        await _connection.connect_to_worker(start)
+        await connection.connect_to_worker(start)
     worker.kill.assert_called_once()

@@ -4,12 +4,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.explore.calls import Call
-from sextant.explore.faults import parse_fault
-from sextant.explore.proxy import FaultProxy
-from sextant.explore.records import Record
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Response
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Response
+from sextant._tools.explore.calls import Call
+from sextant._tools.explore.faults import parse_fault
+from sextant._tools.explore.proxy import FaultProxy
+from sextant._tools.explore.records import Record
 
 
 def proxied(fault, keys=()):

@@ -9,15 +9,15 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from sextant.explore.explorer import ExploreOptions, Explorer
-from sextant.explore.faults import ExploreError, Fault, Kind, WriteKey, parse_fault
-from sextant.explore.oracle import Reference
-from sextant.explore.planning import plan_faults
-from sextant.explore.rbac import smallest_role
-from sextant.explore.records import Access, Lifetime, ObjectId, Record, Step, Write
-from sextant.explore.report import junit_report, text_report
-from sextant.explore.run import RunSpec
-from sextant.testing.options import SessionOptions
+from sextant._tools.explore.explorer import ExploreOptions, Explorer
+from sextant._tools.explore.faults import ExploreError, Fault, Kind, WriteKey, parse_fault
+from sextant._tools.explore.oracle import Reference
+from sextant._tools.explore.planning import plan_faults
+from sextant._tools.explore.rbac import smallest_role
+from sextant._tools.explore.records import Access, Lifetime, ObjectId, Record, Step, Write
+from sextant._tools.explore.report import junit_report, text_report
+from sextant._tools.explore.run import RunSpec
+from sextant._tools.testkit.options import SessionOptions
 
 
 def config(name, prefix="", **data):

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation import aio
-from sextant.foundation.aio import PAGE_BYTES, DurableWriter
+from sextant._shared.foundation.linux import aio
+from sextant._shared.foundation.linux.aio import PAGE_BYTES, DurableWriter
 
 MOST_BYTES = 64 * PAGE_BYTES
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from sextant.foundation.assembly import AssemblyError, assemble
-from sextant.foundation.component import Host
-from sextant.foundation.registry import Factory, Registry
+from sextant._shared.foundation.assembly import AssemblyError, assemble
+from sextant._shared.foundation.component import Host
+from sextant._shared.foundation.registry import Factory, Registry
 
 
 class Part:

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.bbolt import Database, DatabaseError, write_database
-from sextant.foundation.bbolt.pages import BRANCH, BRANCH_ELEMENT, PAGE
+from sextant._shared.foundation.formats.bbolt import Database, DatabaseError, write_database
+from sextant._shared.foundation.formats.bbolt.pages import BRANCH, BRANCH_ELEMENT, PAGE
 
 ITEMS = st.dictionaries(st.binary(min_size=1, max_size=50), st.binary(max_size=300), max_size=200)
 

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from sextant.foundation._children.blocking import blocking_output, run_blocking
-from sextant.foundation.programs import ProgramError
+from sextant._shared.foundation.children.blocking import blocking_output, run_blocking
+from sextant._shared.foundation.programs import ProgramError
 
 # On Windows, `sys.executable` can be a launcher. Killed early, it leaves a child that holds the pipes.
 PYTHON = (sys._base_executable, "-Sc")

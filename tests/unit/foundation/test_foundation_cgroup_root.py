@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
+from sextant._shared.foundation.linux.cgroups import CgroupTree
 
 
 @pytest.mark.parametrize("path", ["", "/", "//", ".", "/kubepods/..", "../.."])

@@ -4,7 +4,12 @@ import random
 
 import pytest
 
-from sextant.foundation.go.durations import format_nanoseconds, format_seconds, parse_nanoseconds, parse_seconds
+from sextant._shared.foundation.formats.go.durations import (
+    format_nanoseconds,
+    format_seconds,
+    parse_nanoseconds,
+    parse_seconds,
+)
 
 
 @pytest.mark.parametrize(

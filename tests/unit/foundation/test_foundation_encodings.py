@@ -4,31 +4,31 @@ import asyncio
 
 import pytest
 
-from sextant._project.compose_file.variables import read_env_file, read_raw_env_file
-from sextant._project.sources.python_metadata import text_of
-from sextant.apiserver.authn.tokens import StaticTokens
-from sextant.client._apply.manifests import parse_manifests
-from sextant.client.kubeconfig import ClientConfig, load
-from sextant.cluster.offsite.encryption import read_identities
-from sextant.foundation._encodings import EncodingError, read_text, searchable_text
-from sextant.foundation.credentials_file import WatchedFile
-from sextant.foundation.errors import SextantError
-from sextant.images.building import _syntax
-from sextant.images.building.dockerignore import read_lines
-from sextant.images.building.recipe import load_recipe, read_toml
-from sextant.images.oci.documents import decode
-from sextant.images.policy.model import load_policies
-from sextant.images.registry.users import _read_hashes
-from sextant.images.sbom.packages import find_packages
-from sextant.images.signing.keys import load_private_key, load_public_keys
-from sextant.plan._gitops.files import mapping
-from sextant.runtime.configfile import read_document
-from sextant.telemetry.confmap.providers import from_file
+from sextant._cluster.offsite.encryption import read_identities
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.files.credentials_file import WatchedFile
+from sextant._shared.foundation.formats.encodings import EncodingError, read_text, searchable_text
+from sextant._shared.images.building import syntax
+from sextant._shared.images.building.dockerignore import read_lines
+from sextant._shared.images.building.recipe import load_recipe, read_toml
+from sextant._shared.images.oci.documents import decode
+from sextant._shared.images.policy.model import load_policies
+from sextant._shared.images.registry.users import _read_hashes
+from sextant._shared.images.sbom.packages import find_packages
+from sextant._shared.images.signing.keys import load_private_key, load_public_keys
+from sextant._shared.kube.client.apply.manifests import parse_manifests
+from sextant._shared.kube.client.kubeconfig import ClientConfig, load
+from sextant._systems.collector.confmap.providers import from_file
+from sextant._systems.containers.runtime.configfile import read_document
+from sextant._systems.kubernetes.apiserver.authn.tokens import StaticTokens
+from sextant._tools.plan.gitops.files import mapping
+from sextant._tools.project.compose_file.variables import read_env_file, read_raw_env_file
+from sextant._tools.project.sources.python_metadata import text_of
 
 TEXT = {
     ".env": ("A=é\n", lambda file: read_env_file(file, {}, set())),
     "raw.env": ("A=é\n", lambda file: read_raw_env_file(file, {})),
-    "Dockerfile": ("FROM scratch\n", _syntax.read_text),
+    "Dockerfile": ("FROM scratch\n", syntax.read_text),
     ".dockerignore": ("secret\n", read_lines),
     "pyproject.toml": ("a = 'é'\n", read_toml),
     "config.toml": ("root = '/é'\n", read_document),

@@ -6,9 +6,9 @@ import random
 import orjson
 import pytest
 
-from sextant.foundation import logs
-from sextant.foundation.backoff import Backoff
-from sextant.foundation.errors import SextantError, flatten, one_sentence
+from sextant._shared.foundation import logs
+from sextant._shared.foundation.concurrency.backoff import Backoff
+from sextant._shared.foundation.errors import SextantError, flatten, one_sentence
 
 
 def test_groups_are_flattened_and_cancellations_yield_to_causes():

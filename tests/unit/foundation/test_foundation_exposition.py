@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.exposition import Histogram, family, process_lines
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.exposition import Histogram, family, process_lines
 
 
 def test_a_family_has_its_help_its_kind_and_its_samples():

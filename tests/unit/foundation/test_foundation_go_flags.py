@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.foundation.go.flags import KINGPIN, PFLAG, FlagParser
+from sextant._shared.foundation.formats.go.flags import KINGPIN, PFLAG, FlagParser
 
 
 def read(wording, line):

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from sextant.foundation.go.floats import format_float, format_general, format_json, format_sample
+from sextant._shared.foundation.formats.go.floats import format_float, format_general, format_json, format_sample
 
 FORMATS = (format_float, format_general, format_sample, format_json)
 

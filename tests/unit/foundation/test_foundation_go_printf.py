@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.prometheus._templates import printf
-from sextant.telemetry.ottl.functions import sprintf
+from sextant._shared.promlib.templates import printf
+from sextant._systems.collector.ottl.functions import sprintf
 
 
 @pytest.mark.parametrize("language", [printf, sprintf], ids=["templates", "ottl"])

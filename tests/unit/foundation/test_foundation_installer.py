@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.main import cli
-from sextant.foundation import extras
-from sextant.foundation.installer import install_command, module_command
+from sextant._shared.foundation import extras
+from sextant._shared.foundation.installer import install_command, module_command
+from sextant._tools.cli.main import cli
 from tests.support.cli_runner import CliRunner
 
 RECEIPT = """

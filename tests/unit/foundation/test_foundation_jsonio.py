@@ -3,7 +3,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.jsonio import JSONError, loads_strict
+from sextant._shared.foundation.formats.jsonio import JSONError, loads_strict
 
 
 def test_plain_documents_have_no_duplicates():

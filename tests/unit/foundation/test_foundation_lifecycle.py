@@ -2,12 +2,12 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.component import Status
-from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import LifecycleError, StandaloneHost, StopTimeoutError, running, start_order
-from sextant.foundation.tasks import RestartsExhaustedError, guard
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.component import Status
+from sextant._shared.foundation.concurrency.backoff import Backoff
+from sextant._shared.foundation.concurrency.tasks import RestartsExhaustedError, guard
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.lifecycle import LifecycleError, StandaloneHost, StopTimeoutError, running, start_order
 from tests.support.waits import delivered
 
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.lines import LineSplitter, LineTooLongError, read_lines
+from sextant._shared.foundation.formats.lines import LineSplitter, LineTooLongError, read_lines
 
 pytestmark = pytest.mark.slow
 

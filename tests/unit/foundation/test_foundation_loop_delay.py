@@ -5,9 +5,10 @@ import time
 
 import pytest
 
-from sextant.foundation import _stall_log, exposition
-from sextant.foundation._loop_delay import BUSY_INTERVAL_SECONDS, IDLE_INTERVAL_SECONDS, sample_delay
-from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation import exposition
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.concurrency import stall_log
+from sextant._shared.foundation.concurrency.loop_delay import BUSY_INTERVAL_SECONDS, IDLE_INTERVAL_SECONDS, sample_delay
 
 
 class LateClock(VirtualClock):
@@ -36,12 +37,12 @@ def test_the_delay_is_exported_once_it_is_sampled(monkeypatch):
 
 async def test_a_stall_is_logged_with_its_place(tmp_path):
     def compute():
-        end = time.process_time() + 3 * _stall_log.STALL_SECONDS
+        end = time.process_time() + 3 * stall_log.STALL_SECONDS
         while time.process_time() < end:
             pass
 
     clock, file = SystemClock(), tmp_path / "stalls"
-    watching = asyncio.create_task(_stall_log.StallLog(file, "store", clock).run())
+    watching = asyncio.create_task(stall_log.StallLog(file, "store", clock).run())
     await clock.sleep(0)
     while f"store: {__name__}:compute < " not in file.read_text():
         compute()

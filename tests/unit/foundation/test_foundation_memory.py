@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.memory import LOOK_SECONDS, give_back_when_quiet
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.memory import LOOK_SECONDS, give_back_when_quiet
 
 pytestmark = pytest.mark.slow
 
@@ -30,8 +30,10 @@ async def test_cycles_go_in_quiet_times(load, is_collected):
 
 async def test_free_memory_is_returned_between_costly_collections(monkeypatch):
     clock, collections, trims = VirtualClock(), [], []
-    monkeypatch.setattr("sextant.foundation.memory.gc", SimpleNamespace(collect=lambda: collections.append(2.0)))
-    monkeypatch.setattr("sextant.foundation.memory._TRIM", trims.append)
+    monkeypatch.setattr(
+        "sextant._shared.foundation.memory.gc", SimpleNamespace(collect=lambda: collections.append(2.0))
+    )
+    monkeypatch.setattr("sextant._shared.foundation.memory._TRIM", trims.append)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(give_back_when_quiet(clock, lambda: sum(collections)))
         await clock.advance(3 * LOOK_SECONDS + 1)

@@ -6,10 +6,10 @@ import logging
 
 import pytest
 
-from sextant.foundation._periodic import ERRORS_PER_WINDOW, LOG_WINDOW_SECONDS, every
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.errors import SextantError
-from sextant.foundation.exposition import process_lines
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.concurrency.periodic import ERRORS_PER_WINDOW, LOG_WINDOW_SECONDS, every
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.exposition import process_lines
 
 LOGGER = logging.getLogger("sextant.test")
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from sextant.client import kubeconfig
-from sextant.foundation._platform import files, folders, launchers, loop, signals, sockets, terminals
-from sextant.foundation._platform.windows import commands
-from sextant.foundation.files import LockFile, LockHeldError, make_dir, write_atomic
-from sextant.foundation.trees import remove_tree
-from sextant.store.disk.segment import OpenFile
+from sextant._shared.foundation.files.atomic import LockFile, LockHeldError, make_dir, write_atomic
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.platform import files, folders, launchers, loop, signals, sockets, terminals
+from sextant._shared.foundation.platform.windows import commands
+from sextant._shared.kube.client import kubeconfig
+from sextant._systems.etcd.disk.segment import OpenFile
 
 BINARY = b"a\nb\r\n\x1a\0c"
 
@@ -182,7 +182,7 @@ if sys.platform == "win32":
 else:
 
     def test_a_socket_is_bound_in_a_deep_folder_without_proc(tmp_path, monkeypatch):
-        from sextant.foundation._unix_sockets import short_address
+        from sextant._shared.foundation.unix_sockets import short_address
 
         path = tmp_path / ("deep" * 30) / "socket"
         path.parent.mkdir()
@@ -196,7 +196,7 @@ else:
     def test_a_server_raises_the_256_open_files_of_macos(hard, connections, monkeypatch):
         import resource
 
-        from sextant.wire.limits import Limits
+        from sextant._shared.wire.limits import Limits
 
         limits = {resource.RLIMIT_NOFILE: (256, resource.RLIM_INFINITY if hard < 0 else hard)}
         monkeypatch.setattr(sys, "platform", "darwin")

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation._children import reaper
-from sextant.foundation._children.processes import started
-from sextant.foundation._platform.files import is_private
-from sextant.foundation.programs import started_program
+from sextant._shared.foundation.children import reaper
+from sextant._shared.foundation.children.processes import started
+from sextant._shared.foundation.platform.files import is_private
+from sextant._shared.foundation.programs import started_program
 from tests.support.waits import until
 
 pytestmark = pytest.mark.slow
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 PYTHON = [sys.executable, "-I", "-S", "-c"]
 STARTER = """
 import asyncio, os, sys
-from sextant.foundation._children.processes import started, temporary_directory
+from sextant._shared.foundation.children.processes import started, temporary_directory
 async def main():
     with temporary_directory() as directory:
         print(directory, flush=True)
@@ -76,7 +76,9 @@ def test_what_a_replacing_program_starts_lives_on(server):
     """Such as the browser that kubectl's credential plug-in opens."""
     browser = f"import socket; line = socket.create_connection({server.getsockname()}); line.send(line.recv(1))"
     program = [*PYTHON, "import subprocess, sys; subprocess.Popen(sys.argv[1:]); sys.exit(7)", *PYTHON, browser]
-    script = "import sys; from sextant.foundation._platform import processes; processes.replace_process(sys.argv[1:])"
+    script = (
+        "import sys; from sextant._shared.foundation.platform import processes; processes.replace_process(sys.argv[1:])"
+    )
     assert subprocess.call([sys.executable, "-c", script, *program]) == 7
     with server.accept()[0] as connection:
         connection.send(b"?")
@@ -109,7 +111,7 @@ if sys.platform != "win32":
     def test_the_reaper_ends_quietly_if_it_may_not_kill_its_command():
         script = """if True:
             import json, os, socket, sys
-            from sextant.foundation._children import reaper
+            from sextant._shared.foundation.children import reaper
 
             def as_under_sudo(*_):
                 raise PermissionError

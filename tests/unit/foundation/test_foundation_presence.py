@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.foundation import _presence
-from sextant.foundation.config import ConfigError, read_mapping
+from sextant._shared.foundation.config import ConfigError, read_mapping
+from sextant._shared.foundation.files import presence
 from tests.support.other_user import locked_out_of, public_folder
 
 
@@ -12,7 +12,7 @@ def test_absent_settings_differ_from_empty_ones(tmp_path):
     (tmp_path / "link").symlink_to("empty")
     (tmp_path / "here").symlink_to(".")
     names = ["empty", "link", "absent", "absent/below", "here/absent"]
-    assert [_presence.read_settings(tmp_path / name) for name in names] == [b"", b"", None, None, None]
+    assert [presence.read_settings(tmp_path / name) for name in names] == [b"", b"", None, None, None]
     assert read_mapping(tmp_path / "absent", missing_ok=True) == {}
     with pytest.raises(ConfigError, match="No such file"):
         read_mapping(tmp_path / "absent")
@@ -40,12 +40,12 @@ def test_a_closed_folder_is_an_error():
         (top / "closed").mkdir()
         (top / "closed/a.yaml").touch()
         (top / "link").symlink_to("closed")
-        assert sorted(_presence.walk(top)) == [top / "closed", top / "closed/a.yaml", top / "link"]
+        assert sorted(presence.walk(top)) == [top / "closed", top / "closed/a.yaml", top / "link"]
         with locked_out_of(top / "closed"):
             with pytest.raises(PermissionError, match="closed"):
-                list(_presence.walk(top))
+                list(presence.walk(top))
             with pytest.raises(ConfigError, match=r"a\.yaml: Permission denied"):
-                _presence.has_settings(top / "closed/a.yaml")
+                presence.has_settings(top / "closed/a.yaml")
 
 
 def test_a_pattern_of_several_levels_matches_as_in_pathlib(tmp_path):
@@ -53,4 +53,4 @@ def test_a_pattern_of_several_levels_matches_as_in_pathlib(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     for pattern in ("[0-9]/in/*.json", "*/in", "1/in/a.json", "absent/*", "*"):
-        assert _presence.glob(tmp_path, pattern) == sorted(tmp_path.glob(pattern))
+        assert presence.glob(tmp_path, pattern) == sorted(tmp_path.glob(pattern))

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.programs import ProgramError, output_of, run_program
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.programs import ProgramError, output_of, run_program
 from tests.support import event_loops
 from tests.support.waits import becomes
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.foundation.regex import PatternError, Regex
+from sextant._shared.foundation.formats.regex import PatternError, Regex
 
 
 @pytest.mark.parametrize(

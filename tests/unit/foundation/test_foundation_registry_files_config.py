@@ -7,10 +7,10 @@ import textwrap
 import msgspec
 import pytest
 
-from sextant.distribution import BUILTIN_FACTORIES
-from sextant.foundation import config
-from sextant.foundation.files import LockFile, LockHeldError, write_atomic
-from sextant.foundation.registry import Factory, Registry, RegistryError
+from sextant._cluster.distribution import BUILTIN_FACTORIES
+from sextant._shared.foundation import config
+from sextant._shared.foundation.files.atomic import LockFile, LockHeldError, write_atomic
+from sextant._shared.foundation.registry import Factory, Registry, RegistryError
 
 
 def factory(kind="animal", type_="cat"):
@@ -41,8 +41,7 @@ def test_duplicates_and_unknowns_are_errors_that_help():
 
 def test_factories_named_by_text_are_loaded_when_asked_for(tmp_path, monkeypatch):
     (tmp_path / "zoo.py").write_text(
-        "from sextant.foundation.registry import Factory\nDOG = Factory('animal', 'dog', dict, lambda c, d: c)\nBAD "
-        "= 1\n"
+        "from sextant.plugins import Factory\nDOG = Factory('animal', 'dog', dict, lambda c, d: c)\nBAD = 1\n"
     )
     monkeypatch.syspath_prepend(str(tmp_path))
     registry = Registry({("animal", "dog"): "zoo:DOG", ("animal", "bad"): "zoo:BAD", ("animal", "wolf"): "zoo:DOG"})
@@ -57,7 +56,7 @@ def test_factories_named_by_text_are_loaded_when_asked_for(tmp_path, monkeypatch
 
 def test_third_parties_enter_by_entry_points(tmp_path, monkeypatch):
     (tmp_path / "thirdparty.py").write_text(
-        "from sextant.foundation.registry import Factory\nF = Factory('animal', 'newt', dict, lambda c, d: c)\n"
+        "from sextant.plugins import Factory\nF = Factory('animal', 'newt', dict, lambda c, d: c)\n"
     )
     info = tmp_path / "thirdparty-1.0.dist-info"
     info.mkdir()
@@ -101,7 +100,7 @@ def test_a_lock_excludes_and_says_who_holds_it(tmp_path):
             LockFile(path).acquire()
         program = f"""
             from pathlib import Path
-            from sextant.foundation.files import LockFile, LockHeldError
+            from sextant._shared.foundation.files.atomic import LockFile, LockHeldError
             try:
                 LockFile(Path({str(path)!r})).acquire()
             except LockHeldError as exc:

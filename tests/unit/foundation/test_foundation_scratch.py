@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from sextant.foundation._platform.files import is_private
-from sextant.foundation.scratch import MEMORY_DIRECTORY, private_file
+from sextant._shared.foundation.files.scratch import MEMORY_DIRECTORY, private_file
+from sextant._shared.foundation.platform.files import is_private
 
 
 def forbidden(_name):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.tasks import first_of
+from sextant._shared.foundation.concurrency.tasks import first_of
 
 
 async def finish():

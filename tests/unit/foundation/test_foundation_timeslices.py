@@ -6,10 +6,16 @@ from functools import cached_property
 
 import pytest
 
-from sextant.foundation import _timeslices
-from sextant.foundation._timeslices import SLICE_SECONDS, TimeSlice, checkpoint, run_in_slices, urgent
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.simulation.settling import monitoring_tasks
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.concurrency import timeslices
+from sextant._shared.foundation.concurrency.timeslices import (
+    SLICE_SECONDS,
+    TimeSlice,
+    checkpoint,
+    run_in_slices,
+    urgent,
+)
+from sextant._tools.simulation.settling import monitoring_tasks
 from tests.support import event_loops
 
 CLOCK = SystemClock()
@@ -41,7 +47,7 @@ class Processor:
 @pytest.fixture
 def processor(monkeypatch):
     processor = Processor()
-    monkeypatch.setattr(_timeslices, "perf_counter", lambda: processor.seconds)
+    monkeypatch.setattr(timeslices, "perf_counter", lambda: processor.seconds)
     return processor
 
 
@@ -138,7 +144,7 @@ async def test_threads_are_bounded_and_every_job_ends(processor, is_repeatable):
     for job in jobs[::2]:  # some have a thread, and some wait for one
         job.cancel()
     assert await asyncio.gather(*jobs[1::2]) == ["result"] * 50
-    assert 1 < max(processor.log) <= _timeslices.MAX_THREADS
+    assert 1 < max(processor.log) <= timeslices.MAX_THREADS
 
 
 async def test_urgent_work_does_not_wait_for_a_thread(processor):
@@ -152,7 +158,7 @@ async def test_urgent_work_does_not_wait_for_a_thread(processor):
     with urgent():
         await run_in_slices(lambda: processor.work("urgent"), is_repeatable=False)
     await jobs
-    assert processor.log.index("urgent") == _timeslices.MAX_THREADS
+    assert processor.log.index("urgent") == timeslices.MAX_THREADS
 
 
 async def test_a_function_is_not_suspended_within_a_cached_property(processor):

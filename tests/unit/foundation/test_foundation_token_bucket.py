@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.foundation.token_bucket import TokenBucket
+from sextant._shared.foundation.concurrency.token_bucket import TokenBucket
 
 
 def taken(bucket, now):

@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from sextant.foundation.trees import remove_tree, tree_usage, walk
-from sextant.node.volumes.manager import VolumeManager
-from sextant.node.volumes.ownership import give_to_group
-from sextant.runtime.image.snapshots import Snapshotter
+from sextant._shared.foundation.files.trees import remove_tree, tree_usage, walk
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager
+from sextant._systems.kubernetes.node.volumes.ownership import give_to_group
 
 pytestmark = pytest.mark.slow
 

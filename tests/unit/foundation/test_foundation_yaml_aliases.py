@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 
 
 @pytest.mark.parametrize("shape", ["TEXT", "[TEXT]", "{? TEXT : 1}"])

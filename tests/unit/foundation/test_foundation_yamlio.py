@@ -1,6 +1,6 @@
 import pytest
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 
 
 @pytest.mark.parametrize(

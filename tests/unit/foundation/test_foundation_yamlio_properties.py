@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation import yamlio
+from sextant._shared.foundation.formats import yamlio
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,8 @@
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from sextant.foundation import instruments
-from sextant.foundation.instruments import Meter
+from sextant._shared.foundation import instruments
+from sextant._shared.foundation.instruments import Meter
 
 
 def samples(meter):

@@ -8,19 +8,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.wording import shorten
-from sextant._project.deploying.excerpts import excerpt
-from sextant.addons.pipelines.chains.provenance import without_credentials
-from sextant.api._workloads.diff import diff, mask, masked_again
-from sextant.api.changes import FieldChange
-from sextant.cluster.outbound import _redacted
-from sextant.foundation._secrets import is_secret_name, mask_secrets, may_name_secret
-from sextant.plan.formats import conceal
-from sextant.plan.redaction import Redactor
-from sextant.prometheus.config.scalars import Url
-from sextant.telemetry.confmap.decoding import encode
-from sextant.testing import report
+from sextant._cluster.addons.pipelines.chains.provenance import without_credentials
+from sextant._cluster.outbound import _redacted
+from sextant._shared.foundation.secrets import is_secret_name, mask_secrets, may_name_secret
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._shared.kube.kinds.workloads.diff import diff, mask, masked_again
+from sextant._shared.promlib.config.scalars import Url
+from sextant._systems.collector.confmap.decoding import encode
+from sextant._tools.diagnosis.engine import diagnose
+from sextant._tools.diagnosis.wording import shorten
+from sextant._tools.plan.formats import conceal
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.project.deploying.excerpts import excerpt
+from sextant._tools.testkit import report
 from tests.support.applications import obj, template
 from tests.unit.diagnosis.test_diagnosis_rules import crash, env, snapshot
 
@@ -276,7 +276,7 @@ def test_a_secret_inside_another_kind_is_neither_reported_nor_recorded(labels, c
 
 
 def test_the_console_hides_at_least_the_same_variables():
-    script = (files("sextant.console") / "assets/containers.js").read_text(encoding="utf-8")
+    script = (files("sextant._tools.console") / "assets/containers.js").read_text(encoding="utf-8")
     urls = [url % HIDDEN for url in (*URLS, "amqp://app:a/%s@queue", "https://%s@git.test", "https://a.test/?key=%s")]
     for constant, cases in {"NAME": SECRET_NAMES.split(), "VALUE": urls}.items():
         pattern = re.search(rf"CREDENTIAL_{constant} =\s+/(.*)/i;", script)[1]

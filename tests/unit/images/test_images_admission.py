@@ -4,17 +4,17 @@ import contextlib
 
 import pytest
 
-from sextant.addons.imagepolicy.definition import POLICIES, manifests
-from sextant.apimachinery.admission import admission_rule
-from sextant.apimachinery.status import StatusError
-from sextant.client.controller.operator import install_definitions
-from sextant.client.discovery import Discovery
-from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
-from sextant.images.errors import CodedError
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.wire.egress import EgressPolicy
+from sextant._cluster.addons.imagepolicy.definition import POLICIES, manifests
+from sextant._shared.images.errors import CodedError
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.apimachinery.admission import admission_rule
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.resources import DEPLOYMENTS, NAMESPACES, PODS
+from sextant._shared.wire.egress import EgressPolicy
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving
 

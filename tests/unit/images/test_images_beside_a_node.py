@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from sextant.images.content import ContentStore
-from sextant.images.errors import PermissionDeniedError
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.platform import host_platform
-from sextant.runtime.image.archive import import_archive
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import Image, ImageStore
-from sextant.runtime.system.records import RecordStore
-from sextant.wire.http.client import HttpClient
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import PermissionDeniedError
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.containers.runtime.image.archive import import_archive
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import Image, ImageStore
+from sextant._systems.containers.runtime.system.records import RecordStore
 from tests.support.registries import serving
 
 

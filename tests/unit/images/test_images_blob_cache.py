@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from sextant.images import _blob_cache
-from sextant.images._blob_cache import CachedContentStore
+from sextant._shared.images import blob_cache
+from sextant._shared.images.blob_cache import CachedContentStore
 
 SIZE = 8192
 
@@ -74,7 +74,7 @@ def test_a_broken_copy_leaves_no_file_and_fails_no_pull(cache, monkeypatch):
         assert not any(cache.iterdir()), "a kill at this moment would leave it"
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr(_blob_cache.shutil, "copyfileobj", fill_disk)
+    monkeypatch.setattr(blob_cache.shutil, "copyfileobj", fill_disk)
     first = store(cache, "first")
     assert first.has(first.put(b"a" * SIZE))
     assert not any(cache.iterdir())

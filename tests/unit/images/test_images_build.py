@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.building.python import pip_command
-from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError, InvalidArgumentError, UnavailableError
-from sextant.images.local import load_image
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.platform import host_platform
-from sextant.images.sbom.packages import find_packages
+from sextant._shared.images.building.python import pip_command
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import ImageError, InvalidArgumentError, UnavailableError
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.sbom.packages import find_packages
 from tests.support.certificates import Authority
 from tests.support.registries import sextant
 

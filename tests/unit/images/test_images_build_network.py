@@ -6,29 +6,29 @@ from contextlib import nullcontext
 
 import pytest
 
-from sextant._docker.buildkit.network_options import take_loopback_servers
-from sextant._docker.buildkit.protocol import MESSAGES, read_map, write_map
-from sextant._docker.errors import InvalidParameterError
-from sextant._project.builds.building import BuildOptions, seek_approvals
-from sextant._project.errors import DevError
-from sextant._project.sources.boundary import Boundary
-from sextant._project.sources.project import BuildKind, Source
-from sextant._project.trust.approval import Trust
-from sextant._project.trust.sandbox import BuildSandbox
-from sextant.foundation.lifecycle import running
-from sextant.images.building._buildkit.build import BuildKitBuild, _options
-from sextant.images.building._network import NO_GRANTS, NetworkGrants, loopback_servers
-from sextant.images.building._request import BuildKit, Request
-from sextant.images.building._runtime import runtime_options
-from sextant.images.building._secrets import NO_SECRETS
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerfile_builders import build_dockerfile
-from sextant.images.building.steps import BuildError
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.registry.server import RegistryConfig, RegistryServer
-from sextant.images.remote.access import Access
-from sextant.wire.egress import BUILD_STEPS_ADDRESS
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.building.buildkit.build import BuildKitBuild, _options
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerfile_builders import build_dockerfile
+from sextant._shared.images.building.network import NO_GRANTS, NetworkGrants, loopback_servers
+from sextant._shared.images.building.request import BuildKit, Request
+from sextant._shared.images.building.runtime import runtime_options
+from sextant._shared.images.building.secrets import NO_SECRETS
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.registry.server import RegistryConfig, RegistryServer
+from sextant._shared.images.remote.access import Access
+from sextant._shared.wire.egress import BUILD_STEPS_ADDRESS
+from sextant._systems.containers.docker.buildkit.network_options import take_loopback_servers
+from sextant._systems.containers.docker.buildkit.protocol import MESSAGES, read_map, write_map
+from sextant._systems.containers.docker.errors import InvalidParameterError
+from sextant._tools.project.builds.building import BuildOptions, seek_approvals
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.sources.project import BuildKind, Source
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.trust.sandbox import BuildSandbox
 
 HOST = NetworkGrants(has_host=True)
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.main import cli
+from sextant._tools.cli.main import cli
 from tests.support.cli_runner import CliRunner
 from tests.support.peers import needs_peer
 

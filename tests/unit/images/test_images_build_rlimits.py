@@ -5,8 +5,8 @@ import resource
 
 import pytest
 
-from sextant.foundation import privileges
-from sextant.images.building import rlimits
+from sextant._shared.foundation.linux import privileges
+from sextant._shared.images.building import rlimits
 
 ALL, WITHOUT_SYS_RESOURCE = 0x1FFFFFFFFFF, 0x1FFFEFFFFFF
 USUAL = {

@@ -10,17 +10,17 @@ from unittest import mock
 
 import pytest
 
-from sextant._project.sources.boundary import Boundary
-from sextant._project.trust.sandbox import BuildSandbox
-from sextant.cli.main import cli
-from sextant.cluster.images import open_build_cache
-from sextant.cluster.layout import Layout
-from sextant.dev.delivery.dependencies import install_dependencies
-from sextant.images.content import ContentStore
-from sextant.images.local import load_image
-from sextant.images.oci.platform import host_platform
-from sextant.images.remote.access import Access
-from sextant.wire.http.messages import Response
+from sextant._cluster.images import open_build_cache
+from sextant._cluster.layout import Layout
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.remote.access import Access
+from sextant._shared.wire.http.messages import Response
+from sextant._tools.cli.main import cli
+from sextant._tools.dev.delivery.dependencies import install_dependencies
+from sextant._tools.project.sources.boundary import Boundary
+from sextant._tools.project.trust.sandbox import BuildSandbox
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 from tests.support.package_indexes import PackageIndex

@@ -9,18 +9,18 @@ import tarfile
 
 import pytest
 
-from sextant.images.building import rlimits
-from sextant.images.building.buildah_dialect import BuildahDialect
-from sextant.images.building.builder import build_image
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerfile_builders import build_dockerfile
-from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.leftovers import buildah_command, storage_has_image
-from sextant.images.building.recipe import FromHost, Recipe
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.platform import host_platform
-from sextant.images.remote.access import Access
+from sextant._shared.images.building import rlimits
+from sextant._shared.images.building.buildah_dialect import BuildahDialect
+from sextant._shared.images.building.builder import build_image
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerfile_builders import build_dockerfile
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.leftovers import buildah_command, storage_has_image
+from sextant._shared.images.building.recipe import FromHost, Recipe
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.remote.access import Access
 from tests.support.peers import needs_peer
 
 MODERN = """\

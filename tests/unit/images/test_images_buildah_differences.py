@@ -9,19 +9,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._docker.images.building import context as classic
-from sextant._docker.images.building import session, worker
-from sextant._project.builds.building import BuildOptions, parse_dockerfile
-from sextant._project.builds.options import DevOptions
-from sextant._project.builds.release import read_project
-from sextant.images.building._context_copy import copy_sources
-from sextant.images.building.buildah_dialect import BuildahDialect
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerfile_builders import build_dockerfile
-from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.remote.access import Access
+from sextant._shared.images.building.buildah_dialect import BuildahDialect
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.context_copy import copy_sources
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerfile_builders import build_dockerfile
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.remote.access import Access
+from sextant._systems.containers.docker.images.building import context as classic
+from sextant._systems.containers.docker.images.building import session, worker
+from sextant._tools.project.builds.building import BuildOptions, parse_dockerfile
+from sextant._tools.project.builds.options import DevOptions
+from sextant._tools.project.builds.release import read_project
 from tests.support.docker.client import tar_of
 from tests.support.peers import needs_peer
 from tests.unit.images.test_images_buildkit_results import context, site  # noqa: F401 - fixtures

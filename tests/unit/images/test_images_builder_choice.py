@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.images.building import dockerfile_builders as builders
-from sextant.images.building._features import unsupported_use
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.steps import BuildError
-from sextant.images.remote.access import Access
+from sextant._shared.images.building import dockerfile_builders as builders
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.features import unsupported_use
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.images.remote.access import Access
 
 
 def dockerfile(line):

@@ -8,21 +8,21 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.images.building import dockerfile_builders as builders
-from sextant.images.building._context_copy import copy_visible
-from sextant.images.building._secrets import BuildSecrets
-from sextant.images.building.buildah_dialect import BuildahDialect
-from sextant.images.building.builder import build_image
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.recipe import FromHost, Recipe
-from sextant.images.building.steps import BuildError
-from sextant.images.building.tool_settings import tool_settings
-from sextant.images.content import ContentStore
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.manifest import digest_of
-from sextant.images.remote.access import Access
+from sextant._shared.images.building import dockerfile_builders as builders
+from sextant._shared.images.building.buildah_dialect import BuildahDialect
+from sextant._shared.images.building.builder import build_image
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.context_copy import copy_visible
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.recipe import FromHost, Recipe
+from sextant._shared.images.building.secrets import BuildSecrets
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.images.building.tool_settings import tool_settings
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.oci.manifest import digest_of
+from sextant._shared.images.remote.access import Access
 from tests.support.peers import needs_peer
 
 

@@ -7,19 +7,19 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from sextant.client import resources as r
-from sextant.cluster._images_in_use import digests_in_use
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision._caches import free_caches
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.files import write_atomic
-from sextant.foundation.lifecycle import running
-from sextant.images import _cache_limits
-from sextant.images.building import _size_limit
-from sextant.images.building.cache import BuildCache
-from sextant.images.registry import server as registry
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.images_in_use import digests_in_use
+from sextant._cluster.layout import Layout
+from sextant._cluster.supervision.caches import free_caches
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.files.atomic import write_atomic
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images import cache_limits
+from sextant._shared.images.building import size_limit
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.registry import server as registry
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.client import resources as r
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.registries import Served, serving
 from tests.support.waits import becomes
 
@@ -98,13 +98,13 @@ def dependencies(directory):
 @pytest.mark.parametrize(("limit", "left"), [(3, "abcm"), (2, "acm"), (0, "am")])
 def test_the_least_recently_used_dependencies_go(tmp_path, limit, left):
     directory = dependencies(tmp_path / "cache")
-    _cache_limits.mark_used(directory / ("a" * 64))
-    _cache_limits.trim_dependencies(directory, SystemClock().now(), limit=limit * 8192)
+    cache_limits.mark_used(directory / ("a" * 64))
+    cache_limits.trim_dependencies(directory, SystemClock().now(), limit=limit * 8192)
     assert sorted(path.name[0] for path in directory.iterdir()) == list(left)
 
 
 async def test_a_build_cache_over_its_limit_is_emptied_after_a_pause(tmp_path, monkeypatch):
-    monkeypatch.setattr(_size_limit, "_build_limit", lambda _: 50_000)
+    monkeypatch.setattr(size_limit, "_build_limit", lambda _: 50_000)
     cache = BuildCache(tmp_path, tmp_path / "runtime", Access(), lambda _: None)
     async with cache.locked(is_shared=True):
         (cache.root / "blob").write_bytes(os.urandom(100_000))

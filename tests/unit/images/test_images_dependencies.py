@@ -9,15 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.config import ConfigError
-from sextant.foundation.programs import run_program
-from sextant.images.building.python import pip_command
-from sextant.images.registry.audit import verify_log
-from sextant.images.registry.dependencies.errors import ProxyError
-from sextant.images.registry.dependencies.python import parse_page
-from sextant.images.registry.dependencies.rules import Rules
-from sextant.images.registry.dependencies.sumdb import _tile_number
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.programs import run_program
+from sextant._shared.images.building.python import pip_command
+from sextant._shared.images.registry.audit import verify_log
+from sextant._shared.images.registry.dependencies.errors import ProxyError
+from sextant._shared.images.registry.dependencies.python import parse_page
+from sextant._shared.images.registry.dependencies.rules import Rules
+from sextant._shared.images.registry.dependencies.sumdb import _tile_number
+from sextant._shared.wire.http.client import HttpClient
 from tests.support.package_indexes import DATABASE, PackageIndex, zipped
 from tests.support.peers import peer
 from tests.support.registries import serving

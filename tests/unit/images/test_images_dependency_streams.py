@@ -13,15 +13,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.programs import run_program
-from sextant.images.building.python import pip_command
-from sextant.images.registry.dependencies import cache
-from sextant.images.registry.dependencies.upstream import Upstream as UpstreamClient
-from sextant.images.remote.hosts import RegistryHost
-from sextant.images.remote.http import RegistryHttp
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.programs import run_program
+from sextant._shared.images.building.python import pip_command
+from sextant._shared.images.registry.dependencies import cache
+from sextant._shared.images.registry.dependencies.upstream import Upstream as UpstreamClient
+from sextant._shared.images.remote.hosts import RegistryHost
+from sextant._shared.images.remote.http import RegistryHttp
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
 from tests.support.package_indexes import PackageIndex
 from tests.support.peers import peer
 from tests.support.registries import serving
@@ -167,7 +167,7 @@ async def test_the_form_of_a_page_is_negotiated(proxy, accept, content_type):
 @pytest.mark.slow
 @given(st.lists(st.sampled_from([JSON, "text/html", ",", ";", "q=", "0.5", "nan", " ", "é"])).map("".join))
 def test_any_accept_header_gets_a_form(accept):
-    from sextant.images.registry.dependencies.simple_pages import negotiate
+    from sextant._shared.images.registry.dependencies.simple_pages import negotiate
 
     assert negotiate(accept) in {JSON, "text/html"}
 

@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.recipe import dockerfile_of
-from sextant.images.errors import InvalidArgumentError, UnavailableError
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.recipe import dockerfile_of
+from sextant._shared.images.errors import InvalidArgumentError, UnavailableError
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.registries import sextant
 
 STAGES = """\
@@ -180,7 +180,7 @@ async def test_docker_gets_the_flags_and_its_image_is_taken_over(tmp_path, monke
     with pytest.raises(click.UsageError, match="--base is for recipes"):
         await sextant(*build, "--base", "b")
     monkeypatch.setenv("SEXTANT_BUILDER", "podman")
-    monkeypatch.setattr("sextant.images.building.dockerfile_builders.find_program", lambda _name: "")
+    monkeypatch.setattr("sextant._shared.images.building.dockerfile_builders.find_program", lambda _name: "")
     with pytest.raises(UnavailableError, match="needs podman: install one"):
         await sextant(*build)
 

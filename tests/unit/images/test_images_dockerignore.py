@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from sextant.images.building import python
-from sextant.images.building.builder import build_image
-from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.layers import tree_of
-from sextant.images.building.recipe import load_recipe
-from sextant.images.content import ContentStore
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.platform import host_platform
-from sextant.images.remote.access import Access
+from sextant._shared.images.building import python
+from sextant._shared.images.building.builder import build_image
+from sextant._shared.images.building.dockerignore import DockerIgnore
+from sextant._shared.images.building.layers import tree_of
+from sextant._shared.images.building.recipe import load_recipe
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.remote.access import Access
 
 
 def write_files(root, *names):

@@ -1,15 +1,15 @@
 """The servers behind a registry: their certificates and error pages."""
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.hosts import RegistryHost, parse_hosts
-from sextant.images.remote.http import RegistryHttp
-from sextant.images.remote.resolver import Credentials, Registry
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.hosts import RegistryHost, parse_hosts
+from sextant._shared.images.remote.http import RegistryHttp
+from sextant._shared.images.remote.resolver import Credentials, Registry
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
 
 
 def test_a_pair_without_a_key_has_it_in_the_certificates_file(tmp_path):

@@ -10,14 +10,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from sextant.images.errors import VerificationError
-from sextant.images.oci.documents import to_base64
-from sextant.images.oci.manifest import Descriptor
-from sextant.images.remote.repository import attachment_tag
-from sextant.images.signing.attach import append_layer, attach_bundle
-from sextant.images.signing.dsse import SIGNATURE, Statement, Subject
-from sextant.images.signing.keys import PrivateKey
-from sextant.images.signing.lookup import BUNDLE, SIGNATURE_ANNOTATION, SIMPLE_SIGNING, SIMPLE_SIGNING_TYPE
+from sextant._shared.images.errors import VerificationError
+from sextant._shared.images.oci.documents import to_base64
+from sextant._shared.images.oci.manifest import Descriptor
+from sextant._shared.images.remote.repository import attachment_tag
+from sextant._shared.images.signing.attach import append_layer, attach_bundle
+from sextant._shared.images.signing.dsse import SIGNATURE, Statement, Subject
+from sextant._shared.images.signing.keys import PrivateKey
+from sextant._shared.images.signing.lookup import BUNDLE, SIGNATURE_ANNOTATION, SIMPLE_SIGNING, SIMPLE_SIGNING_TYPE
 from tests.support.registries import OTHER_KEY, policy, sextant
 
 pytestmark = pytest.mark.slow

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from sextant.images.building.leftovers import _is_rooted_in
+from sextant._shared.images.building.leftovers import _is_rooted_in
 
 
 def test_a_carriage_return_in_a_mount_point_ends_no_line(tmp_path: Path) -> None:

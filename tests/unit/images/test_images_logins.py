@@ -8,26 +8,26 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.addons.inference.kserve.storage import Storage
-from sextant.cli.main import cli
-from sextant.cluster.images import NodeImageStore
-from sextant.cluster.layout import Layout
-from sextant.foundation.errors import SextantError
-from sextant.images.content import ContentStore
-from sextant.images.errors import InvalidArgumentError, PermissionDeniedError
-from sextant.images.locations import fetch_file
-from sextant.images.oci.platform import host_platform
-from sextant.images.remote import access
-from sextant.images.remote.auth import Credentials
-from sextant.node.cri import CRIError
-from sextant.node.lifecycle.containers import ContainerStarter, StartError
-from sextant.node.lifecycle.images import ImageError
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.system.records import RecordStore
-from sextant.wire.egress import EgressPolicy
-from sextant.wire.http.messages import Response
+from sextant._cluster.addons.inference.kserve.storage import Storage
+from sextant._cluster.images import NodeImageStore
+from sextant._cluster.layout import Layout
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import InvalidArgumentError, PermissionDeniedError
+from sextant._shared.images.locations import fetch_file
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.remote import access
+from sextant._shared.images.remote.auth import Credentials
+from sextant._shared.wire.egress import EgressPolicy
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.system.records import RecordStore
+from sextant._systems.kubernetes.node.cri import CRIError
+from sextant._systems.kubernetes.node.lifecycle.containers import ContainerStarter, StartError
+from sextant._systems.kubernetes.node.lifecycle.images import ImageError
+from sextant._tools.cli.main import cli
 from tests.support.cli_runner import CliRunner
 from tests.support.registries import sextant
 from tests.support.registry_mocks import NotingClock, docker_config, mock_registry
@@ -130,7 +130,7 @@ async def test_forms_of_the_file(registry, tmp_path):
 
 
 async def test_dev_pulls_the_images_of_manifests_with_the_users_login(registry, node, tmp_path):
-    from sextant._project.deploying.pulls import LoginPulls
+    from sextant._tools.project.deploying.pulls import LoginPulls
 
     def pod(image, policy=None, **spec):
         container = {"image": image} | ({"imagePullPolicy": policy} if policy else {})

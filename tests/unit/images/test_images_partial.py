@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError
-from sextant.images.local import LocalImage, load_image
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.manifest import OCI_INDEX, Descriptor, write_index
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import ImageError
+from sextant._shared.images.local import LocalImage, load_image
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.manifest import OCI_INDEX, Descriptor, write_index
 from tests.support.registries import sextant
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from sextant.images.errors import VerificationError
-from sextant.testing.ports import free_port
+from sextant._shared.images.errors import VerificationError
+from sextant._tools.testkit.ports import free_port
 from tests.support.clusters import until
 from tests.support.peers import peer
 from tests.support.registries import BY_KEY, KEY, OTHER_KEY, Served, policy, sextant

@@ -9,17 +9,17 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.artifacts import WASM_TYPES, fetch_artifact, push_artifact
-from sextant.images.errors import ImageError, InvalidArgumentError, VerificationError
-from sextant.images.oci.documents import to_base64
-from sextant.images.oci.manifest import Descriptor
-from sextant.images.oci.reference import parse_reference
-from sextant.images.policy.model import Pattern, load_policies, parse_policy
-from sextant.images.remote.repository import attachment_tag
-from sextant.images.signing import lookup
-from sextant.images.signing.attach import append_layer, attest, sign
-from sextant.images.signing.dsse import SIGNATURE, Statement, Subject, pre_authentication_encoding
-from sextant.images.signing.keys import PrivateKey
+from sextant._shared.images.artifacts import WASM_TYPES, fetch_artifact, push_artifact
+from sextant._shared.images.errors import ImageError, InvalidArgumentError, VerificationError
+from sextant._shared.images.oci.documents import to_base64
+from sextant._shared.images.oci.manifest import Descriptor
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.policy.model import Pattern, load_policies, parse_policy
+from sextant._shared.images.remote.repository import attachment_tag
+from sextant._shared.images.signing import lookup
+from sextant._shared.images.signing.attach import append_layer, attest, sign
+from sextant._shared.images.signing.dsse import SIGNATURE, Statement, Subject, pre_authentication_encoding
+from sextant._shared.images.signing.keys import PrivateKey
 from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving, sextant
 
 PASS, FAIL = {"static": {"action": "pass"}}, {"static": {"action": "fail"}}

@@ -5,14 +5,14 @@ import json
 import bcrypt
 import pytest
 
-from sextant.foundation.config import ConfigError
-from sextant.foundation.files import LockHeldError
-from sextant.images.errors import PermissionDeniedError
-from sextant.images.oci.documents import to_base64
-from sextant.images.oci.manifest import digest_of
-from sextant.images.registry.audit import BrokenChainError, verify_log
-from sextant.images.registry.server import RegistryConfig, RegistryServer
-from sextant.wire.http.client import HttpClient
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.files.atomic import LockHeldError
+from sextant._shared.images.errors import PermissionDeniedError
+from sextant._shared.images.oci.documents import to_base64
+from sextant._shared.images.oci.manifest import digest_of
+from sextant._shared.images.registry.audit import BrokenChainError, verify_log
+from sextant._shared.images.registry.server import RegistryConfig, RegistryServer
+from sextant._shared.wire.http.client import HttpClient
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 
 DIGEST = digest_of(b"0123456789")

@@ -2,8 +2,8 @@
 
 import bcrypt
 
-from sextant.images.registry.users import Users
-from sextant.images.remote.auth import Credentials
+from sextant._shared.images.registry.users import Users
+from sextant._shared.images.remote.auth import Credentials
 
 
 async def test_a_removed_user_is_refused_at_once_and_a_broken_file_admits_nobody(tmp_path):

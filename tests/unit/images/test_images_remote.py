@@ -11,19 +11,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.foundation.clock import SystemClock
-from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError, PermissionDeniedError, UnavailableError
-from sextant.images.local import pull_image
-from sextant.images.oci.manifest import OCI_LAYER, Descriptor
-from sextant.images.oci.platform import Platform, normalize
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote import repository as repository_module
-from sextant.images.remote.access import Access
-from sextant.images.remote.auth import Credentials
-from sextant.wire.http.messages import Response
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import ImageError, PermissionDeniedError, UnavailableError
+from sextant._shared.images.local import pull_image
+from sextant._shared.images.oci.manifest import OCI_LAYER, Descriptor
+from sextant._shared.images.oci.platform import Platform, normalize
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote import repository as repository_module
+from sextant._shared.images.remote.access import Access
+from sextant._shared.images.remote.auth import Credentials
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
 from tests.support.certificates import Authority
 from tests.support.registry_mocks import NotingClock, basic, mock_registry, relay
 from tests.support.waits import delivered
@@ -396,7 +396,7 @@ _JSON = st.recursive(
 @pytest.mark.slow
 @given(st.binary(max_size=20) | _JSON.map(lambda document: json.dumps(document).encode()))
 def test_any_error_page_gives_one_printable_line(body):
-    from sextant.images.remote.retries import reason_in
+    from sextant._shared.images.remote.retries import reason_in
 
     assert reason_in(body).isprintable()
 

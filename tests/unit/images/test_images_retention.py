@@ -8,12 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost, running
-from sextant.images.registry.audit import MAX_FILES, AuditLog, BrokenChainError, rotated_logs, verify_log
-from sextant.images.registry.server import RegistryConfig, RegistryServer
-from sextant.images.registry.storage import Storage
-from sextant.images.registry.uploads import IDLE_SECONDS
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost, running
+from sextant._shared.images.registry.audit import MAX_FILES, AuditLog, BrokenChainError, rotated_logs, verify_log
+from sextant._shared.images.registry.server import RegistryConfig, RegistryServer
+from sextant._shared.images.registry.storage import Storage
+from sextant._shared.images.registry.uploads import IDLE_SECONDS
 from tests.support.registries import KEY, Served, serving, sextant
 
 pytestmark = pytest.mark.slow

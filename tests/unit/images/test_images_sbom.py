@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.sbom.gobinary import go_packages
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.sbom.gobinary import go_packages
 from tests.support.peers import peer
 from tests.support.registries import sextant
 

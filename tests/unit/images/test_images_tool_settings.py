@@ -5,16 +5,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.images.building import dockerfile_builders as builders
-from sextant.images.building._request import Request
-from sextant.images.building._secrets import NO_SECRETS
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.steps import BuildError
-from sextant.images.building.tool_settings import java_trust_store, tool_settings
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.remote.access import Access
-from sextant.wire.trust import system_roots
+from sextant._shared.images.building import dockerfile_builders as builders
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.request import Request
+from sextant._shared.images.building.secrets import NO_SECRETS
+from sextant._shared.images.building.steps import BuildError
+from sextant._shared.images.building.tool_settings import java_trust_store, tool_settings
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.remote.access import Access
+from sextant._shared.wire.trust import system_roots
 from tests.support.peers import needs_peer
 
 NPMRC = """\

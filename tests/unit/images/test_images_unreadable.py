@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.config import ConfigError
-from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
-from sextant.images.building.recipe import dockerfile_of
-from sextant.images.building.tool_settings import tool_settings
-from sextant.images.errors import InvalidArgumentError
-from sextant.images.registry.storage import Storage
-from sextant.images.remote.hosts import hosts_of
-from sextant.runtime.system.records import RecordStore
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.images.building.dockerignore import DockerIgnore, find_ignore_file
+from sextant._shared.images.building.recipe import dockerfile_of
+from sextant._shared.images.building.tool_settings import tool_settings
+from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.images.registry.storage import Storage
+from sextant._shared.images.remote.hosts import hosts_of
+from sextant._systems.containers.runtime.system.records import RecordStore
 from tests.support.registries import serving
 
 

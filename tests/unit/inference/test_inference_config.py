@@ -5,11 +5,11 @@ import re
 import numpy as np
 import pytest
 
-from sextant.addons.inference.classification import classify
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.model import Model
-from sextant.addons.inference.modelconfig import read_config
-from sextant.addons.inference.session import CPU, CUDA, Backend, open_session, providers_of
+from sextant._cluster.addons.inference.classification import classify
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.model import Model
+from sextant._cluster.addons.inference.modelconfig import read_config
+from sextant._cluster.addons.inference.session import CPU, CUDA, Backend, open_session, providers_of
 from tests.support.onnxmodels import echo, model, put, times
 
 TENSORS = 'input {name: "x" data_type: TYPE_FP32 dims: 2} output {name: "y" data_type: TYPE_FP32 dims: 2}'

@@ -6,9 +6,9 @@ import zipfile
 import numpy as np
 import pytest
 
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.kserve.archives import unpack
-from sextant.addons.inference.model import Model
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.kserve.archives import unpack
+from sextant._cluster.addons.inference.model import Model
 from tests.support.onnxmodels import model, put
 
 onnx = pytest.importorskip("onnx")

@@ -5,12 +5,12 @@ import asyncio
 import numpy as np
 import pytest
 
-from sextant.addons.inference.catalogue import Catalogue
-from sextant.addons.inference.errors import DroppedError
-from sextant.addons.inference.frames import FrameQueue
-from sextant.addons.inference.model import Model
-from sextant.addons.inference.workers import WorkerPool
-from sextant.foundation.clock import VirtualClock
+from sextant._cluster.addons.inference.catalogue import Catalogue
+from sextant._cluster.addons.inference.errors import DroppedError
+from sextant._cluster.addons.inference.frames import FrameQueue
+from sextant._cluster.addons.inference.model import Model
+from sextant._cluster.addons.inference.workers import WorkerPool
+from sextant._shared.foundation.clock import VirtualClock
 from tests.support.onnxmodels import times
 
 

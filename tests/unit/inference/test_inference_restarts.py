@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.addons.inference import sources
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.stats import SourceStats
+from sextant._cluster.addons.inference import sources
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.stats import SourceStats
 
 
 @pytest.mark.parametrize(("seconds", "frames", "is_reset"), [(3600, 9, True), (1, 1, False), (3600, 0, False)])

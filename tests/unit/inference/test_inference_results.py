@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from sextant.addons.inference.results_file import ResultsFile
+from sextant._cluster.addons.inference.results_file import ResultsFile
 
 
 def test_results_are_rotated_by_size_but_links_are_left_alone(tmp_path):

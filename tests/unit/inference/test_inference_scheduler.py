@@ -7,14 +7,14 @@ import random
 import numpy as np
 import pytest
 
-from sextant.addons.inference.catalogue import Catalogue
-from sextant.addons.inference.errors import DroppedError, InferenceError, TimedOutError
-from sextant.addons.inference.model import Model
-from sextant.addons.inference.modelconfig import Scheduling, read_config
-from sextant.addons.inference.scheduler import ModelQueue, Request
-from sextant.addons.inference.session import Backend
-from sextant.addons.inference.workers import WorkerPool
-from sextant.foundation.clock import VirtualClock
+from sextant._cluster.addons.inference.catalogue import Catalogue
+from sextant._cluster.addons.inference.errors import DroppedError, InferenceError, TimedOutError
+from sextant._cluster.addons.inference.model import Model
+from sextant._cluster.addons.inference.modelconfig import Scheduling, read_config
+from sextant._cluster.addons.inference.scheduler import ModelQueue, Request
+from sextant._cluster.addons.inference.session import Backend
+from sextant._cluster.addons.inference.workers import WorkerPool
+from sextant._shared.foundation.clock import VirtualClock
 from tests.support.onnxmodels import model, put, slow, times
 from tests.support.waits import becomes
 

@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.tensors import DTYPES, TensorType, from_raw, from_values, to_raw
+from sextant._cluster.addons.inference.errors import InferenceError
+from sextant._cluster.addons.inference.tensors import DTYPES, TensorType, from_raw, from_values, to_raw
 
 SHAPES = st.lists(st.integers(-1, 3) | st.integers(), max_size=3).map(tuple)
 TYPES = st.builds(TensorType, st.just("x"), st.sampled_from([*DTYPES, "fp32"]), SHAPES)

@@ -4,14 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant._project.builds.instrumenting import _WEBHOOKS
-from sextant.addons.instrumentation.distributions import ANNOTATION_PREFIX, JAVA, NODEJS, PYTHON
-from sextant.apimachinery.status import suppress_status
-from sextant.client import resources as r
-from sextant.cluster.bundled.services import COLLECTOR
-from sextant.node.pod.environment import expand
-from sextant.runtime.spec.oci_spec import environment
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.instrumentation.distributions import ANNOTATION_PREFIX, JAVA, NODEJS, PYTHON
+from sextant._cluster.bundled.services import COLLECTOR
+from sextant._shared.kube.apimachinery.status import suppress_status
+from sextant._shared.kube.client import resources as r
+from sextant._systems.containers.runtime.spec.oci_spec import environment
+from sextant._systems.kubernetes.node.pod.environment import expand
+from sextant._tools.project.builds.instrumenting import _WEBHOOKS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

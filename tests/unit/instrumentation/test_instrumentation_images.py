@@ -13,18 +13,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.addons.instrumentation import downloads
-from sextant.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON, Distribution, package_file
-from sextant.addons.instrumentation.image import DistributionProvider, build_distribution
-from sextant.foundation.clock import SystemClock
-from sextant.images.content import ContentStore
-from sextant.images.errors import NotFoundError, UnavailableError, VerificationError
-from sextant.images.local import open_layer
-from sextant.images.oci.platform import host_platform
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.system.records import RecordStore
+from sextant._cluster.addons.instrumentation import downloads
+from sextant._cluster.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON, Distribution, package_file
+from sextant._cluster.addons.instrumentation.image import DistributionProvider, build_distribution
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import NotFoundError, UnavailableError, VerificationError
+from sextant._shared.images.local import open_layer
+from sextant._shared.images.oci.platform import host_platform
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.system.records import RecordStore
 from tests.support.certificates import Authority
 from tests.support.package_indexes import PackageIndex, b64
 from tests.support.registry_mocks import mock_registry

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from sextant.mesh.kubernetes.status import wanted_status
-from sextant.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.kubernetes.status import wanted_status
+from sextant._systems.mesh.validation.analyzers import analyze
 from tests.support.meshes import obj, settings, world_of
 
 WEB = obj("Service", "selector: {app: web}, ports: [{name: http, port: 80}, {name: https, port: 443}]", "web")

@@ -10,17 +10,17 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.mesh.ca import storage
-from sextant.mesh.ca.authority import ROOT_SECONDS, Authority, AuthorityError
-from sextant.mesh.ca.identity import Authenticator, Identity
-from sextant.mesh.ca.issuer import SCHEMA, Issuer
-from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.server.control import PushController
-from sextant.mesh.xds.discovery_server import Caller
-from sextant.mesh.xds.messages import Node
-from sextant.wire.grpc.framing import GrpcError
-from sextant.wire.http.messages import Peer, TLSIdentity
+from sextant._shared.wire.grpc.framing import GrpcError
+from sextant._shared.wire.http.messages import Peer, TLSIdentity
+from sextant._systems.mesh.ca import storage
+from sextant._systems.mesh.ca.authority import ROOT_SECONDS, Authority, AuthorityError
+from sextant._systems.mesh.ca.identity import Authenticator, Identity
+from sextant._systems.mesh.ca.issuer import SCHEMA, Issuer
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.server.control import PushController
+from sextant._systems.mesh.xds.discovery_server import Caller
+from sextant._systems.mesh.xds.messages import Node
 
 NOW = 1.7e9
 ROOT, OTHER = Authority.create("root", NOW), Authority.create("other", NOW)

@@ -5,11 +5,11 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from sextant.mesh.debug.explain import Explanation, RequestToExplain, explain
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.inject.pods import InjectionConfig
-from sextant.mesh.model.workloads import workload_of
-from sextant.mesh.server.monitoring import Monitoring
+from sextant._systems.mesh.debug.explain import Explanation, RequestToExplain, explain
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.inject.pods import InjectionConfig
+from sextant._systems.mesh.model.workloads import workload_of
+from sextant._systems.mesh.server.monitoring import Monitoring
 from tests.support.meshes import obj, settings, world_of
 
 ENTRIES = [

@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.config import walk
-from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import LISTENER, ROUTES
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.config import walk
+from sextant._systems.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import LISTENER, ROUTES
 from tests.support.ingresses import certificate, ingress, ingress_class
 from tests.support.meshes import obj, settings, world_of
 

@@ -7,21 +7,21 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.debug.plan import plan
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.generate.envoy import address
-from sextant.mesh.generate.secrets import authority_secret, certificate_secret
-from sextant.mesh.inject.bootstrap import bootstrap
-from sextant.mesh.model.config import walk
-from sextant.mesh.model.kinds import definitions
-from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.sources.cluster import follow_settings
-from sextant.mesh.sources.files import apply, configs_of, withdraw
-from sextant.mesh.validation.analyzers import analyze
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.debug.plan import plan
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.generate.envoy import address
+from sextant._systems.mesh.generate.secrets import authority_secret, certificate_secret
+from sextant._systems.mesh.inject.bootstrap import bootstrap
+from sextant._systems.mesh.model.config import walk
+from sextant._systems.mesh.model.kinds import definitions
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant._systems.mesh.sources.cluster import follow_settings
+from sextant._systems.mesh.sources.files import apply, configs_of, withdraw
+from sextant._systems.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
 from tests.support.effort import scaled
 from tests.support.meshes import ENVOY, needs_envoy, obj, settings, world_of
 

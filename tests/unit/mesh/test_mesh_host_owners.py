@@ -2,13 +2,13 @@
 
 import pytest
 
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.config import TLS_HOSTS_KEY
-from sextant.mesh.model.ingress_access import closures
-from sextant.mesh.model.ingress_tls import OWNERS_NAME, owners_record
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import LISTENER
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.config import TLS_HOSTS_KEY
+from sextant._systems.mesh.model.ingress_access import closures
+from sextant._systems.mesh.model.ingress_tls import OWNERS_NAME, owners_record
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import LISTENER
 from tests.support.ingresses import certificate, ingress, ingress_class
 from tests.support.meshes import obj, world_of
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.mesh.model._refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
-from sextant.mesh.model._without_effect import MESH_FIELDS, PROXY_FIELDS, explained
-from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
+from sextant._systems.mesh.model.refused_settings import REFUSED_MESH_FIELDS, REFUSED_PROXY_FIELDS
+from sextant._systems.mesh.model.settings import MeshSettings, SettingsError, read_settings
+from sextant._systems.mesh.model.without_effect import MESH_FIELDS, PROXY_FIELDS, explained
 
 
 def test_each_listed_field_is_ignored_with_its_reason():

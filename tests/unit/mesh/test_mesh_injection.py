@@ -5,13 +5,13 @@ import re
 
 import pytest
 
-from sextant.mesh.inject.capture import InjectionError
-from sextant.mesh.inject.gateways import classic_gateway, managed_gateway
-from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject, inject_manifest
-from sextant.mesh.model.ingress import topology
-from sextant.mesh.model.sidecar_scope import scope_of
-from sextant.mesh.model.workloads import Workload, pod_workload
-from sextant.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.inject.capture import InjectionError
+from sextant._systems.mesh.inject.gateways import classic_gateway, managed_gateway
+from sextant._systems.mesh.inject.pods import InjectionConfig, idle_annotations, inject, inject_manifest
+from sextant._systems.mesh.model.ingress import topology
+from sextant._systems.mesh.model.sidecar_scope import scope_of
+from sextant._systems.mesh.model.workloads import Workload, pod_workload
+from sextant._systems.mesh.validation.analyzers import analyze
 from tests.support.meshes import obj, settings, world_of
 
 

@@ -4,11 +4,11 @@ import re
 
 import pytest
 
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import ROUTES
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.ingress import LOCALHOST_NAMES_LABEL
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import ROUTES
 from tests.support.meshes import obj, world_of
 
 LABELS = frozenset({("istio", "ingressgateway"), (LOCALHOST_NAMES_LABEL, "true")})

@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
-from sextant.mesh.server import basic_auth
-from sextant.mesh.server.basic_auth import SCHEMA, BasicAuthService
-from sextant.wire.http import passwords
-from sextant.wire.http.basic_auth import basic_header
+from sextant._shared.wire.http import passwords
+from sextant._shared.wire.http.basic_auth import basic_header
+from sextant._systems.mesh.server import basic_auth
+from sextant._systems.mesh.server.basic_auth import SCHEMA, BasicAuthService
 from tests.support.ingresses import ingress, ingress_class, secret
 from tests.support.meshes import world_of
 

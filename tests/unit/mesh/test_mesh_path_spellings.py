@@ -5,8 +5,8 @@ from urllib.parse import quote
 
 import pytest
 
-from sextant.foundation.regex import PatternError, Regex
-from sextant.mesh.model._path_spellings import narrowed, widened
+from sextant._shared.foundation.formats.regex import PatternError, Regex
+from sextant._systems.mesh.model.path_spellings import narrowed, widened
 
 pytestmark = pytest.mark.slow
 

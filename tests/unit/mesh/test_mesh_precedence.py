@@ -2,16 +2,16 @@
 
 import pytest
 
-from sextant.mesh.debug.explain import RequestToExplain, explain
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.config import walk
-from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
-from sextant.mesh.model.locality import Locality
-from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings, with_valid_fields
-from sextant.mesh.model.workloads import GATEWAY_NAME, Workload, pod_workload
-from sextant.mesh.validation.analyzers import analyze
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
+from sextant._systems.mesh.debug.explain import RequestToExplain, explain
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.config import walk
+from sextant._systems.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant._systems.mesh.model.locality import Locality
+from sextant._systems.mesh.model.settings import MeshSettings, SettingsError, read_settings, with_valid_fields
+from sextant._systems.mesh.model.workloads import GATEWAY_NAME, Workload, pod_workload
+from sextant._systems.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
 from tests.support.meshes import obj, settings, world_of
 
 HOST = "web.default.svc.cluster.local"

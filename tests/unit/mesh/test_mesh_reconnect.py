@@ -8,13 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.foundation import yamlio
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.push_context import SERVICE_NAME
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.discovery_server import Client
-from sextant.mesh.xds.messages import SCHEMA, decode_delta_request
-from sextant.wire.proto.codec import ProtoError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.wire.proto.codec import ProtoError
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.push_context import SERVICE_NAME
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.discovery_server import Client
+from sextant._systems.mesh.xds.messages import SCHEMA, decode_delta_request
 from tests.support.meshes import obj, world_of
 
 CHECKOUT = Path(__file__).parents[3]

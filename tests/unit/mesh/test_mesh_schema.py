@@ -5,7 +5,7 @@ import ast
 import pytest
 
 from scripts.generate.build_envoy_types import class_lines, render
-from sextant.mesh.generate import schema
+from sextant._systems.mesh.generate import schema
 
 
 def fields(name):

@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
-from sextant.mesh.sources.cluster import follow_settings
-from sextant.mesh.sources.files import apply, configs_of
+from sextant._shared.foundation.lifecycle import running
+from sextant._systems.mesh.server.config import MeshConfig
+from sextant._systems.mesh.server.pilot import Pilot
+from sextant._systems.mesh.sources.cluster import follow_settings
+from sextant._systems.mesh.sources.files import apply, configs_of
 from tests.support.meshes import settings, world_of
 
 CLOSED = "outboundTrafficPolicy: {mode: REGISTRY_ONLY}"

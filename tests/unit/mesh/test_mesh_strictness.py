@@ -2,11 +2,11 @@
 
 import json
 
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.generate.outbound import outbound_listeners
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import LISTENER
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.generate.outbound import outbound_listeners
+from sextant._systems.mesh.model.workloads import Workload
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import LISTENER
 from tests.support.meshes import obj, world_of
 
 TLS_PORT = "ports: [{number: 443, name: tls, protocol: TLS}]"

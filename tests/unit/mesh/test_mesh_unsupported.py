@@ -5,20 +5,20 @@ from pathlib import Path
 
 import pytest
 
-import sextant.mesh
-from sextant.mesh.debug.explain import RequestToExplain, explain
-from sextant.mesh.generate.authn import NOBODYS_KEY
-from sextant.mesh.generate.config_generator import snapshot_for
-from sextant.mesh.model.kinds import definitions
-from sextant.mesh.model.policies import applying_to, mtls_mode
-from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.validation.analyzers import analyze
-from sextant.mesh.validation.checks import problems
-from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
-from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import CLUSTER, LISTENER
+import sextant._systems.mesh
+from sextant._systems.mesh.debug.explain import RequestToExplain, explain
+from sextant._systems.mesh.generate.authn import NOBODYS_KEY
+from sextant._systems.mesh.generate.config_generator import snapshot_for
+from sextant._systems.mesh.model.kinds import definitions
+from sextant._systems.mesh.model.policies import applying_to, mtls_mode
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant._systems.mesh.sources.files import apply, configs_of
+from sextant._systems.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.validation.checks import problems
+from sextant._systems.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
+from sextant._systems.mesh.xds.documents import document_of
+from sextant._systems.mesh.xds.resources import CLUSTER, LISTENER
 from tests.support.meshes import obj, world_of
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
@@ -43,7 +43,7 @@ def fields(schema, skipped):
 
 def test_every_field_of_every_kind_is_read_or_listed_as_unsupported():
     """A guard for new versions of the definitions: some code that makes configuration must name each field."""
-    root = Path(sextant.mesh.__file__).parent
+    root = Path(sextant._systems.mesh.__file__).parent
     files = (file for file in root.rglob("*.py") if file.parent.name not in ("validation", "debug", "schema"))
     words = {
         word for file in files for word in re.findall(r"""["'](\w+)["']|(\w+)=""", file.read_text()) for word in word

@@ -2,13 +2,13 @@
 
 import pytest
 
-from sextant.mesh.generate.authn import NOBODYS_KEY
-from sextant.mesh.inject.capture import InjectionError
-from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
-from sextant.mesh.kubernetes.status import wanted_status
-from sextant.mesh.model.push_context import World
-from sextant.mesh.sources.files import DirectorySource, apply, configs_of
-from sextant.mesh.validation.analyzers import analyze
+from sextant._systems.mesh.generate.authn import NOBODYS_KEY
+from sextant._systems.mesh.inject.capture import InjectionError
+from sextant._systems.mesh.inject.pods import InjectionConfig, inject_manifest
+from sextant._systems.mesh.kubernetes.status import wanted_status
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.sources.files import DirectorySource, apply, configs_of
+from sextant._systems.mesh.validation.analyzers import analyze
 from tests.support.meshes import obj, settings, world_of
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")

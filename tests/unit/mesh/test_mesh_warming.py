@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from sextant.foundation._timeslices import TimeSlice
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.model.graph import Graph, derived
-from sextant.mesh.model.push_context import World
-from sextant.mesh.server._warming import warm
-from sextant.mesh.sources import files
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.concurrency.timeslices import TimeSlice
+from sextant._systems.mesh.model.graph import Graph, derived
+from sextant._systems.mesh.model.push_context import World
+from sextant._systems.mesh.server.warming import warm
+from sextant._systems.mesh.sources import files
 
 
 class Numbers(Graph):

@@ -6,11 +6,11 @@ import json
 import pytest
 
 from sextant import __version__
-from sextant.foundation.lifecycle import running
-from sextant.mesh.inject.pods import InjectionConfig
-from sextant.mesh.kubernetes.webhooks import review
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.mesh.inject.pods import InjectionConfig
+from sextant._systems.mesh.kubernetes.webhooks import review
 from tests.support.ingresses import ingress, ingress_class
 from tests.support.meshes import obj, world_of
 

@@ -5,24 +5,24 @@ import threading
 
 import pytest
 
-from sextant.foundation._timeslices import TimeSlice
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.ca.identity import Authenticator, Identity
-from sextant.mesh.ca.issuer import Issuer
-from sextant.mesh.model.patches import Patch
-from sextant.mesh.server import _warming
-from sextant.mesh.server.control import PushController
-from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.xds.discovery_server import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
-from sextant.mesh.xds.documents import document_of, message
-from sextant.mesh.xds.resources import CLUSTER, LISTENER
-from sextant.mesh.xds.types import message_class
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.accept import TCPListener
-from sextant.wire.http.messages import Peer
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.concurrency.timeslices import TimeSlice
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.server import GrpcServer
+from sextant._shared.wire.http.accept import TCPListener
+from sextant._shared.wire.http.messages import Peer
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.ca.identity import Authenticator, Identity
+from sextant._systems.mesh.ca.issuer import Issuer
+from sextant._systems.mesh.model.patches import Patch
+from sextant._systems.mesh.server import warming
+from sextant._systems.mesh.server.control import PushController
+from sextant._systems.mesh.sources.files import apply, configs_of
+from sextant._systems.mesh.xds.discovery_server import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
+from sextant._systems.mesh.xds.documents import document_of, message
+from sextant._systems.mesh.xds.resources import CLUSTER, LISTENER
+from sextant._systems.mesh.xds.types import message_class
 from tests.support.meshes import obj, world_of
 from tests.support.waits import until
 from tests.support.xds_client import ADS, listener
@@ -185,7 +185,7 @@ async def test_a_generator_that_does_not_exist_is_refused(control):
 
 async def test_patches_run_on_the_thread_of_the_event_loop(control, monkeypatch):
     threads, verdicts = set(), iter([True])
-    monkeypatch.setattr(_warming, "_VALUES_AT_ONCE", 0)
+    monkeypatch.setattr(warming, "_VALUES_AT_ONCE", 0)
     monkeypatch.setattr(TimeSlice, "is_used_up", lambda _: next(verdicts, False))
     monkeypatch.setattr(Brittle, "cluster", lambda *_: threads.add(threading.current_thread()))
     async with running({"control": control}):

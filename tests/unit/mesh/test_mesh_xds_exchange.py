@@ -5,13 +5,15 @@ from contextlib import asynccontextmanager, closing
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.mesh.xds.discovery_server import STALL_SECONDS, Discovery, server_limits
-from sextant.mesh.xds.exchange import WARMING_SECONDS, Exchange
-from sextant.mesh.xds.messages import SCHEMA, Request
-from sextant.mesh.xds.planning import Planner
-from sextant.mesh.xds.quarantine import Quarantine
-from sextant.mesh.xds.resources import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.framing import GrpcError
+from sextant._systems.mesh.xds.discovery_server import STALL_SECONDS, Discovery, server_limits
+from sextant._systems.mesh.xds.exchange import WARMING_SECONDS, Exchange
+from sextant._systems.mesh.xds.messages import SCHEMA, Request
+from sextant._systems.mesh.xds.planning import Planner
+from sextant._systems.mesh.xds.quarantine import Quarantine
+from sextant._systems.mesh.xds.resources import (
     CLUSTER,
     ENDPOINTS,
     EXTENSION,
@@ -22,8 +24,6 @@ from sextant.mesh.xds.resources import (
     Resource,
     snapshot_of,
 )
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.framing import GrpcError
 from tests.support.stalls import ignoring_stalls
 from tests.support.xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener
 

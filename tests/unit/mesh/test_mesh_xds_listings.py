@@ -4,12 +4,13 @@ import random
 
 import pytest
 
-from sextant.mesh.xds import _listings, messages
-from sextant.mesh.xds._listings import Listings
-from sextant.mesh.xds.exchange import Exchange
-from sextant.mesh.xds.messages import SCHEMA, Request
-from sextant.mesh.xds.planning import NO_NAMES, Planner
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, Resource, snapshot_of
+from sextant._systems.mesh.xds import listings as listings_module
+from sextant._systems.mesh.xds import messages
+from sextant._systems.mesh.xds.exchange import Exchange
+from sextant._systems.mesh.xds.listings import Listings
+from sextant._systems.mesh.xds.messages import SCHEMA, Request
+from sextant._systems.mesh.xds.planning import NO_NAMES, Planner
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, Resource, snapshot_of
 from tests.support.xds_client import RESPONSES
 
 NAMES = [f"outbound|80||service-{number}.default.svc.cluster.local" for number in range(5)]
@@ -106,7 +107,7 @@ def test_lists_with_equal_hashes_are_told_apart(lists):
 
 
 def test_nothing_is_shared_if_clients_can_know_the_hash(monkeypatch):
-    monkeypatch.setattr(_listings, "_HAS_SECRET_HASH", False)
+    monkeypatch.setattr(listings_module, "_HAS_SECRET_HASH", False)
     listings = Listings()
     values = [listings.decoded(["a"], set) for _ in range(2)]
     assert values[0] is not values[1]

@@ -4,19 +4,19 @@ import gc
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.mesh.ca.authority import Authority
-from sextant.mesh.ca.identity import Authenticator
-from sextant.mesh.ca.issuer import Issuer
-from sextant.mesh.debug.dumps import sync_status
-from sextant.mesh.server.control import PushController
-from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.xds.discovery_server import CLIENTS_A_TURN, Client, Discovery
-from sextant.mesh.xds.messages import SCHEMA
-from sextant.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Planner
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Resource, snapshot_of
-from sextant.wire.http.messages import Peer
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Peer
+from sextant._systems.mesh.ca.authority import Authority
+from sextant._systems.mesh.ca.identity import Authenticator
+from sextant._systems.mesh.ca.issuer import Issuer
+from sextant._systems.mesh.debug.dumps import sync_status
+from sextant._systems.mesh.server.control import PushController
+from sextant._systems.mesh.sources.files import apply, configs_of
+from sextant._systems.mesh.xds.discovery_server import CLIENTS_A_TURN, Client, Discovery
+from sextant._systems.mesh.xds.messages import SCHEMA
+from sextant._systems.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Planner
+from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Resource, snapshot_of
 from tests.support.meshes import obj, world_of
 from tests.support.waits import until
 from tests.support.xds_client import RESPONSES, endpoints, listener

@@ -12,21 +12,21 @@ from typing import Any
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.client import resources as r
-from sextant.client.response_status import is_not_found
-from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.agent import NodeAgent, NodeConfig
-from sextant.node.kubeletconfig import KubeletConfiguration
-from sextant.node.net.network import NodeNetworkConfig
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.local import local_engine
-from sextant.testing.fake_cri import FakeContainer, FakeRuntime
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import ClientResponse, ClientStream, TransportError
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.response_status import is_not_found
+from sextant._shared.kube.client.rest import DeleteOptions, RestClient
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import ClientResponse, ClientStream, TransportError
+from sextant._systems.etcd.disk.wal import Durability, FileOptions
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant._systems.kubernetes.node.agent import NodeAgent, NodeConfig
+from sextant._systems.kubernetes.node.kubeletconfig import KubeletConfiguration
+from sextant._systems.kubernetes.node.net.network import NodeNetworkConfig
+from sextant._tools.testkit.fake_cri import FakeContainer, FakeRuntime
 
 NODE = "node-1"
 REAL_SECONDS = 60.0

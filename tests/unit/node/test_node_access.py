@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, SERVICEACCOUNTS
-from sextant.client.reviews import ReviewClient
-from sextant.node.kubeletapi.access import authorize
-from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.wire.http.messages import Peer
+from sextant._shared.kube.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, SERVICEACCOUNTS
+from sextant._shared.kube.client.reviews import ReviewClient
+from sextant._shared.wire.http.messages import Peer
+from sextant._systems.kubernetes.node.kubeletapi.access import authorize
+from sextant._systems.kubernetes.node.kubeletapi.requesterror import RequestError
 from tests.support.apiservers import bare_cluster, eventually
 
 pytestmark = pytest.mark.slow

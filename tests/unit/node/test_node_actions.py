@@ -7,8 +7,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.node.pod.actions import NO_PROBES, PodActions, Probes, backoff_seconds, compute, has_ended
-from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
+from sextant._systems.kubernetes.node.pod.actions import (
+    NO_PROBES,
+    PodActions,
+    Probes,
+    backoff_seconds,
+    compute,
+    has_ended,
+)
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True)
 

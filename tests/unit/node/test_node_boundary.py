@@ -10,17 +10,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster.ports import start_ports
-from sextant.foundation.netns import open_socket
-from sextant.node.net import policyrules
-from sextant.node.net.boundary import boundary_chains
-from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.net.ownership import Ownership, ReservedPort
-from sextant.node.net.portguard import PortGuard
-from sextant.node.net.routes import parse_routes
-from sextant.node.net.tunnel import LINK
-from sextant.node.services.model import Endpoint, ServicePort
-from sextant.node.services.nftables_proxier import Table, table_of, transaction
+from sextant._cluster.ports import start_ports
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.kubernetes.node.net import policyrules
+from sextant._systems.kubernetes.node.net.boundary import boundary_chains
+from sextant._systems.kubernetes.node.net.network import NodeNetwork, NodeNetworkConfig
+from sextant._systems.kubernetes.node.net.ownership import Ownership, ReservedPort
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._systems.kubernetes.node.net.routes import parse_routes
+from sextant._systems.kubernetes.node.net.tunnel import LINK
+from sextant._systems.kubernetes.node.services.model import Endpoint, ServicePort
+from sextant._systems.kubernetes.node.services.nftables_proxier import Table, table_of, transaction
 from tests.support.clusters import network_namespace, why_no_node
 
 pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())]

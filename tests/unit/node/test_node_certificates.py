@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.node.volumes.certificates import REQUESTS
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._systems.kubernetes.node.volumes.certificates import REQUESTS
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from sextant.cri._channels import CHANNEL_PROTOCOLS, Subprotocol
+from sextant._shared.cri.channels import CHANNEL_PROTOCOLS, Subprotocol
 
 SUCCESS = b'\x03{"metadata":{},"status":"Success"}'
 FAILURE = b'\x03{"status":"Failure","message":"command terminated with non-zero exit code: exit status 3"}'

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.testing.ports import free_port
+from sextant._shared.kube.client import resources as r
+from sextant._tools.testkit.ports import free_port
 
 pytestmark = pytest.mark.slow
 

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.client.resources import PERSISTENTVOLUMES
-from sextant.node.volumes.claims import ClaimError, host_directory, read_only_claims
-from sextant.node.volumes.manager import VolumeManager, _empty_dir
-from sextant.node.volumes.ownership import give_to_group
-from sextant.node.volumes.reclaim import VolumeReclaimer, is_to_go
-from sextant.node.volumes.sources import Context, VolumeSourceError
+from sextant._shared.kube.client.resources import PERSISTENTVOLUMES
+from sextant._systems.kubernetes.node.volumes.claims import ClaimError, host_directory, read_only_claims
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager, _empty_dir
+from sextant._systems.kubernetes.node.volumes.ownership import give_to_group
+from sextant._systems.kubernetes.node.volumes.reclaim import VolumeReclaimer, is_to_go
+from sextant._systems.kubernetes.node.volumes.sources import Context, VolumeSourceError
 
 NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change owners")
 CLAIMED = {"name": "v", "persistentVolumeClaim": {"claimName": "c"}}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.node.usage.cadvisor import container_metrics
-from sextant.node.usage.stats import read_node_usage
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._systems.kubernetes.node.usage.cadvisor import container_metrics
+from sextant._systems.kubernetes.node.usage.stats import read_node_usage
 
 V1 = {
     "memory/c/memory.stat": "cache 9\ntotal_cache 1\ntotal_swap 2\n",

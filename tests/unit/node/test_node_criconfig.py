@@ -7,14 +7,14 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.foundation.cgroups import UNLIMITED
-from sextant.node.cleanup.imagegc import ImageRecord, to_remove
-from sextant.node.cri import CRIError
-from sextant.node.lifecycle.cgroup import pod_limits
-from sextant.node.lifecycle.containers import root_problem
-from sextant.node.pod.actions import Start
-from sextant.node.pod.admission import admit
-from sextant.node.pod.criconfig import (
+from sextant._shared.foundation.linux.cgroups import UNLIMITED
+from sextant._systems.kubernetes.node.cleanup.imagegc import ImageRecord, to_remove
+from sextant._systems.kubernetes.node.cri import CRIError
+from sextant._systems.kubernetes.node.lifecycle.cgroup import pod_limits
+from sextant._systems.kubernetes.node.lifecycle.containers import root_problem
+from sextant._systems.kubernetes.node.pod.actions import Start
+from sextant._systems.kubernetes.node.pod.admission import admit
+from sextant._systems.kubernetes.node.pod.criconfig import (
     DNSSettings,
     cgroup_parent,
     container_config,
@@ -23,9 +23,9 @@ from sextant.node.pod.criconfig import (
     linux_resources,
     sandbox_config,
 )
-from sextant.node.pod.hostsfile import hosts_text
-from sextant.node.pod.pullsecrets import every_credential, repository_of
-from sextant.node.pod.resources import pod_amounts
+from sextant._systems.kubernetes.node.pod.hostsfile import hosts_text
+from sextant._systems.kubernetes.node.pod.pullsecrets import every_credential, repository_of
+from sextant._systems.kubernetes.node.pod.resources import pod_amounts
 
 DNS = DNSSettings("10.96.0.10", "cluster.local", ("8.8.8.8",), ("example.com",))
 GIB = 1 << 30

@@ -7,9 +7,9 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client import resources as r
-from sextant.wire.grpc import GrpcError, Status
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import resources as r
+from sextant._shared.wire.grpc import GrpcError, Status
 from tests.support.node_plugins import plugin
 
 pytestmark = pytest.mark.slow

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.node.volumes.daemon_state import DaemonState
+from sextant._systems.kubernetes.node.volumes.daemon_state import DaemonState
 
 pytestmark = pytest.mark.slow
 

@@ -9,10 +9,10 @@ from dns.message import from_wire, make_query
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.lifecycle import StandaloneHost, running
-from sextant.node.dns import message as dns
-from sextant.node.dns.server import DNSServer
-from sextant.node.dns.zone import Zone, build_zone
+from sextant._shared.foundation.lifecycle import StandaloneHost, running
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.dns.server import DNSServer
+from sextant._systems.kubernetes.node.dns.zone import Zone, build_zone
 
 
 def parse_answers(reply):

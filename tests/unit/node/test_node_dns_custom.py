@@ -4,17 +4,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.client.resources import CONFIGMAPS, EVENTS, NODES, SERVICES
-from sextant.foundation.tasks import TaskSet
-from sextant.node.dns import forward
-from sextant.node.dns import message as dns
-from sextant.node.dns.custom import CustomConfig
-from sextant.node.dns.forward import host_socket
-from sextant.node.dns.resolver import Resolver
-from sextant.node.dns.server import DNSServer
-from sextant.node.dns.zone import build_zone
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.concurrency.tasks import TaskSet
+from sextant._shared.kube.client.resources import CONFIGMAPS, EVENTS, NODES, SERVICES
+from sextant._systems.kubernetes.node.dns import forward
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.dns.custom import CustomConfig
+from sextant._systems.kubernetes.node.dns.forward import host_socket
+from sextant._systems.kubernetes.node.dns.resolver import Resolver
+from sextant._systems.kubernetes.node.dns.server import DNSServer
+from sextant._systems.kubernetes.node.dns.zone import build_zone
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.cluster_dns import ask, cluster_dns, customize, outside_resolver, short
 from tests.support.waits import becomes
 
@@ -41,7 +41,7 @@ async def test_changes_take_effect_and_events_name_what_is_left_out(monkeypatch)
         outside_resolver("wiki.corp.example. A 192.0.2.1") as public,
         outside_resolver("wiki.corp.example. A 192.0.2.2") as corporate,
     ):
-        monkeypatch.setattr("sextant.node.dns.component.upstream_resolvers", lambda _own: [public])
+        monkeypatch.setattr("sextant._systems.kubernetes.node.dns.component.upstream_resolvers", lambda _own: [public])
         client = cluster.client()
         await client.create(SERVICES, WEB)
         async with cluster_dns(cluster) as port:
@@ -155,7 +155,7 @@ async def test_a_lost_datagram_is_sent_again(monkeypatch):
 
 
 def test_a_forward_past_the_limit_is_refused_at_once(monkeypatch):
-    monkeypatch.setattr("sextant.node.dns.server.MAX_FORWARDS", 0)
+    monkeypatch.setattr("sextant._systems.kubernetes.node.dns.server.MAX_FORWARDS", 0)
     replies, server = [], DNSServer("127.0.0.1", 0, lambda: build_zone("cluster.local", 1, [], []))
     server.received(dns.build_query("a.example", dns.A), replies.append)
     assert [dns.parse_reply(reply).rcode for reply in replies] == [dns.REFUSED]
@@ -207,7 +207,7 @@ async def test_nodes_have_names_and_kubeadms_corefile_is_read(monkeypatch):
         outside_resolver("known.example. A 192.0.2.1") as public,
         outside_resolver("wiki.corp.example. A 192.0.2.2") as corporate,
     ):
-        monkeypatch.setattr("sextant.node.dns.component.upstream_resolvers", lambda _own: [public])
+        monkeypatch.setattr("sextant._systems.kubernetes.node.dns.component.upstream_resolvers", lambda _own: [public])
         client = cluster.client()
         await client.create(SERVICES, WEB)
         async with cluster_dns(cluster) as port:

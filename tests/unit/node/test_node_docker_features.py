@@ -5,14 +5,14 @@ import os
 
 import pytest
 
-from sextant.cri.api import SCHEMA
-from sextant.node.dns import message as dns
-from sextant.node.dns.zone import build_zone
-from sextant.node.lifecycle.docker_features import make_shared_paths, request_features
-from sextant.node.pod.ignored import ignored_fields
-from sextant.node.services.model import service_ports
-from sextant.node.services.nftables_proxier import table_of
-from sextant.node.volumes.sources import VolumeSourceError
+from sextant._shared.cri.api import SCHEMA
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.dns.zone import build_zone
+from sextant._systems.kubernetes.node.lifecycle.docker_features import make_shared_paths, request_features
+from sextant._systems.kubernetes.node.pod.ignored import ignored_fields
+from sextant._systems.kubernetes.node.services.model import service_ports
+from sextant._systems.kubernetes.node.services.nftables_proxier import table_of
+from sextant._systems.kubernetes.node.volumes.sources import VolumeSourceError
 
 
 def service(name, address, **annotations):

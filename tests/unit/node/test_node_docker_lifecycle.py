@@ -9,16 +9,16 @@ from dataclasses import replace
 import pytest
 import uvloop
 
-from sextant.api._projects import replica_of
-from sextant.api.hostports import service_claims
-from sextant.cri._ulimits import parse_ulimits
-from sextant.cri.api import SHUTTING_DOWN
-from sextant.node.net import _datagrams
-from sextant.node.pod.actions import NO_PROBES, compute
-from sextant.node.pod.containerstatus import StatusInputs
-from sextant.node.pod.ignored import ignored_fields
-from sextant.node.pod.status import pod_status
-from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
+from sextant._shared.cri.api import SHUTTING_DOWN
+from sextant._shared.cri.ulimits import parse_ulimits
+from sextant._shared.kube.kinds.hostports import service_claims
+from sextant._shared.kube.kinds.projects import replica_of
+from sextant._systems.kubernetes.node.net import datagrams
+from sextant._systems.kubernetes.node.pod.actions import NO_PROBES, compute
+from sextant._systems.kubernetes.node.pod.containerstatus import StatusInputs
+from sextant._systems.kubernetes.node.pod.ignored import ignored_fields
+from sextant._systems.kubernetes.node.pod.status import pod_status
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 
 def pod_with(asked):
@@ -133,7 +133,7 @@ def test_a_udp_port_is_claimed_only_on_request():
 
 
 def test_each_udp_client_gets_its_replies_and_the_sockets_are_limited(monkeypatch):
-    monkeypatch.setattr(_datagrams, "MAX_CLIENTS", 2)
+    monkeypatch.setattr(datagrams, "MAX_CLIENTS", 2)
     opened = []
 
     def far():
@@ -141,9 +141,9 @@ def test_each_udp_client_gets_its_replies_and_the_sockets_are_limited(monkeypatc
         return opened[-1]
 
     async def exchange():
-        server, *clients = (_datagrams.bound_socket(("127.0.0.1", 0)) for _ in range(4))
-        _datagrams.read_with(server, lambda data, sender: server.sendto(data.upper(), sender))
-        forwarder = _datagrams.DatagramForwarder(("127.0.0.1", 0), server.getsockname(), far)
+        server, *clients = (datagrams.bound_socket(("127.0.0.1", 0)) for _ in range(4))
+        datagrams.read_with(server, lambda data, sender: server.sendto(data.upper(), sender))
+        forwarder = datagrams.DatagramForwarder(("127.0.0.1", 0), server.getsockname(), far)
         await forwarder.start(None)
         for number, client in enumerate([*clients, clients[0]]):
             client.settimeout(30)
@@ -152,6 +152,6 @@ def test_each_udp_client_gets_its_replies_and_the_sockets_are_limited(monkeypatc
         assert [sock.fileno() >= 0 for sock in opened] == [False, False, True, True]
         await forwarder.stop()
         for sock in (server, *clients):
-            _datagrams.close(sock)
+            datagrams.close(sock)
 
     uvloop.run(exchange())

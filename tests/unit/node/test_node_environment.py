@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.node.pod.environment import (
+from sextant._systems.kubernetes.node.pod.environment import (
     EnvironmentSourceError,
     environment,
     expand,

@@ -4,18 +4,18 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.api.docker_annotations import KEEP_FILES
-from sextant.client import resources as r
-from sextant.cluster.layout import Layout
-from sextant.cluster.wiring.nodeconfig import kubelet_configuration
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.config import ConfigError
-from sextant.node.eviction.ranking import PodUsage, pressure_rejection, rank
-from sextant.node.kubeletconfig import read_kubelet_configuration
-from sextant.node.machine.capacity import NodeCapacity
-from sextant.node.pod.ignored import refused_fields
-from sextant.node.thresholds import Observation, PressureTracker
-from sextant.testing.fake_cri import CallError
+from sextant._cluster.layout import Layout
+from sextant._cluster.wiring.nodeconfig import kubelet_configuration
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds.docker_annotations import KEEP_FILES
+from sextant._systems.kubernetes.node.eviction.ranking import PodUsage, pressure_rejection, rank
+from sextant._systems.kubernetes.node.kubeletconfig import read_kubelet_configuration
+from sextant._systems.kubernetes.node.machine.capacity import NodeCapacity
+from sextant._systems.kubernetes.node.pod.ignored import refused_fields
+from sextant._systems.kubernetes.node.thresholds import Observation, PressureTracker
+from sextant._tools.testkit.fake_cri import CallError
 
 MI, GI = 1 << 20, 1 << 30
 
@@ -146,7 +146,7 @@ def test_a_reserve_beyond_the_capacity_is_refused(configured, tmp_path, resource
 
 
 def test_clusters_on_one_machine_share_no_cgroup(configured, tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.cluster.wiring.nodeconfig.SYSTEM_DATA_DIR", tmp_path / "system")
+    monkeypatch.setattr("sextant._cluster.wiring.nodeconfig.SYSTEM_DATA_DIR", tmp_path / "system")
     system, *others = (kubelet_configuration(Layout(tmp_path / name)).pods_cgroup for name in ("system", "a", "b"))
     assert (system, len({system, *others})) == ("/kubepods", 3)
     configured("cgroupRoot: /chosen")
@@ -180,7 +180,9 @@ async def test_the_greedy_pod_is_evicted_without_the_api(
 ):
     # Writable layers count towards nodefs only if the images are on the node's disk, and /tmp can be a disk of its own.
     images = {"fsId": {"mountpoint": str(world.directory)}}
-    monkeypatch.setattr("sextant.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images))
+    monkeypatch.setattr(
+        "sextant._systems.kubernetes.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images)
+    )
     await world.start(configured(f"{{evictionHard: {{{signal}: 1Ki}}, evictionPressureTransitionPeriod: 20s}}"))
     for name in ("modest", "greedy"):
         made = await world.create(world.pod_of(name, world.container(name), volumes=[{"name": "v", "emptyDir": {}}]))
@@ -207,7 +209,9 @@ async def test_the_greedy_pod_is_evicted_without_the_api(
 @pytest.mark.long(but_every=2)
 async def test_only_a_pod_that_fills_the_disk_is_evicted(world, signals, monkeypatch, signal):
     images = {"fsId": {"mountpoint": str(world.directory)}}
-    monkeypatch.setattr("sextant.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images))
+    monkeypatch.setattr(
+        "sextant._systems.kubernetes.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images)
+    )
     signals[signal] = Observation(3 * GI, 500 * GI)
     await world.start()
     for name in ("modest", "greedy"):
@@ -251,8 +255,10 @@ async def test_a_pod_whose_files_are_kept_is_evicted_only_for_growing(world, sig
 @pytest.mark.slow
 async def test_images_are_reclaimed_though_pods_cannot_be_measured(world, signals, monkeypatch):
     remove_unused = AsyncMock()
-    monkeypatch.setattr("sextant.node.cleanup.imagegc.ImageGCManager.remove_unused", remove_unused)
-    monkeypatch.setattr("sextant.node.eviction.manager.pod_usage", AsyncMock(side_effect=OSError("damaged")))
+    monkeypatch.setattr("sextant._systems.kubernetes.node.cleanup.imagegc.ImageGCManager.remove_unused", remove_unused)
+    monkeypatch.setattr(
+        "sextant._systems.kubernetes.node.eviction.manager.pod_usage", AsyncMock(side_effect=OSError("damaged"))
+    )
     signals["imagefs.available"] = Observation(0, 500 * GI)
     await world.start()
     await world.until(lambda: remove_unused.await_count, 10)
@@ -301,7 +307,7 @@ async def test_ignored_fields_are_warned_about(world):
 
 @pytest.mark.slow
 async def test_on_a_machine_with_selinux_a_pod_does_not_start_without_its_label(world, monkeypatch, tmp_path):
-    monkeypatch.setattr("sextant.node.agent._SELINUX", tmp_path)
+    monkeypatch.setattr("sextant._systems.kubernetes.node.agent._SELINUX", tmp_path)
     await world.start()
     await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
     message = "Error: this node cannot apply spec.securityContext.seLinuxOptions: remove that from the pod"

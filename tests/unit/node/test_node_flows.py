@@ -9,17 +9,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.api._flows import Peer, PodRecord
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.netns import PORT_FORWARD_TTL, run_inside
-from sextant.node._flows import connections, netlink, sandbox
-from sextant.node._flows.connections import Counts, Target, flows_of
-from sextant.node._flows.lookups import MAX_NAMES, Lookups
-from sextant.node._flows.netlink import Tally
-from sextant.node._flows.recorder import ENDED_SECONDS, MAX_ENDED, FlowRecorder, retained
-from sextant.node.dns import message as dns
-from sextant.node.pod.dns import DNSSettings
-from sextant.node.runtime_status import Sandbox
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.netns import PORT_FORWARD_TTL, run_inside
+from sextant._shared.kube.kinds.flows import Peer, PodRecord
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.flows import connections, netlink, sandbox
+from sextant._systems.kubernetes.node.flows.connections import Counts, Target, flows_of
+from sextant._systems.kubernetes.node.flows.lookups import MAX_NAMES, Lookups
+from sextant._systems.kubernetes.node.flows.netlink import Tally
+from sextant._systems.kubernetes.node.flows.recorder import ENDED_SECONDS, MAX_ENDED, FlowRecorder, retained
+from sextant._systems.kubernetes.node.pod.dns import DNSSettings
+from sextant._systems.kubernetes.node.runtime_status import Sandbox
 from tests.support.clusters import network_namespace, why_no_node
 
 NOW = 10_000

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.cgroups import DEFAULT_ROOT, CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.processes import is_stopped
-from sextant.node.lifecycle.freezer import Freezer
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.cgroups import DEFAULT_ROOT, CgroupTree
+from sextant._shared.foundation.linux.processes import is_stopped
+from sextant._systems.kubernetes.node.lifecycle.freezer import Freezer
 from tests.support.clusters import until, why_no_node
 
 

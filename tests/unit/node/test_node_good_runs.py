@@ -1,8 +1,8 @@
 """What a node remembers of good runs' logs."""
 
-from sextant.node.logs import _good_runs
-from sextant.node.logs._good_runs import GoodRuns, without_lines
-from sextant.node.pod.spec import log_directory
+from sextant._systems.kubernetes.node.logs import good_runs
+from sextant._systems.kubernetes.node.logs.good_runs import GoodRuns, without_lines
+from sextant._systems.kubernetes.node.pod.spec import log_directory
 
 
 def pod(run, namespace="shop"):
@@ -29,7 +29,7 @@ async def test_only_lines_that_the_last_good_run_lacked_are_left(tmp_path):
 
 
 async def test_the_oldest_workload_is_forgotten(tmp_path, monkeypatch):
-    monkeypatch.setattr(_good_runs, "MAX_CONTAINERS", 2)
+    monkeypatch.setattr(good_runs, "MAX_CONTAINERS", 2)
     runs, pods = GoodRuns(), [pod(name, name) for name in "abc"]
     for _ in range(2):
         await runs.observe(pods, tmp_path)

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.services import healthcheck
-from sextant.node.services.healthcheck import HealthCheckServers
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.kubernetes.node.services import healthcheck
+from sextant._systems.kubernetes.node.services.healthcheck import HealthCheckServers
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 BODY = """{

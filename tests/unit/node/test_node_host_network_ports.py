@@ -7,17 +7,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant._diagnosis.rules import crash
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.client import resources as r
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.net.hostpods import contested_ports
-from sextant.node.net.localports import LocalPortPublisher
-from sextant.node.net.ownership import Ownership, ReservedPort
-from sextant.node.net.portguard import PortGuard
-from sextant.node.pod.spec import log_directory
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.node.net.hostpods import contested_ports
+from sextant._systems.kubernetes.node.net.localports import LocalPortPublisher
+from sextant._systems.kubernetes.node.net.ownership import Ownership, ReservedPort
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._systems.kubernetes.node.pod.spec import log_directory
+from sextant._tools.diagnosis.rules import crash
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

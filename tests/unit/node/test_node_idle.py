@@ -5,13 +5,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.node.cleanup import localstorage
-from sextant.node.config import NodeConfig
-from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
-from sextant.node.lifecycle.worker import REFRESH_SECONDS, RELIST_SECONDS
-from sextant.node.usage.summary import StatsProvider
-from sextant.runtime.net import bridge
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.containers.runtime.net import bridge
+from sextant._systems.kubernetes.node.cleanup import localstorage
+from sextant._systems.kubernetes.node.config import NodeConfig
+from sextant._systems.kubernetes.node.cri import CONTAINER_NAME, POD_UID, CRIClient
+from sextant._systems.kubernetes.node.lifecycle.worker import REFRESH_SECONDS, RELIST_SECONDS
+from sextant._systems.kubernetes.node.usage.summary import StatsProvider
 
 
 async def test_cadvisors_counters_are_fresh_while_the_runtime_is_not_asked(tmp_path):

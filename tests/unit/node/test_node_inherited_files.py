@@ -2,20 +2,27 @@
 
 import pytest
 
-from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, FILES_OF, FILL_VOLUMES, KEEP_FILES, STOPPED
-from sextant.client.resources import PODS
-from sextant.cri.annotations import KEPT_LAYER
-from sextant.node.lifecycle import _kept_files
-from sextant.node.lifecycle._kept_files import UNWANTED_SWEEPS
-from sextant.node.lifecycle.worker import PodWorker
-from sextant.node.volumes.layout import EMPTY_DIR
+from sextant._shared.cri.annotations import KEPT_LAYER
+from sextant._shared.kube.client.resources import PODS
+from sextant._shared.kube.kinds.docker_annotations import (
+    FILES_LINEAGE,
+    FILES_LINGER,
+    FILES_OF,
+    FILL_VOLUMES,
+    KEEP_FILES,
+    STOPPED,
+)
+from sextant._systems.kubernetes.node.lifecycle import kept_files
+from sextant._systems.kubernetes.node.lifecycle.kept_files import UNWANTED_SWEEPS
+from sextant._systems.kubernetes.node.lifecycle.worker import PodWorker
+from sextant._systems.kubernetes.node.volumes.layout import EMPTY_DIR
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
 async def node(world, monkeypatch):
-    monkeypatch.setattr("sextant.node.agent._RUNTIME_WITH_KEPT_LAYERS", "fake")
+    monkeypatch.setattr("sextant._systems.kubernetes.node.agent._RUNTIME_WITH_KEPT_LAYERS", "fake")
     await world.start()
 
 
@@ -141,7 +148,7 @@ async def test_files_stay_while_a_successor_is_pending_or_they_are_to_be_collect
 
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.long)])
 async def test_files_over_their_limit_all_stay_and_hold_back_the_next_pod(world, monkeypatch, restarts):
-    monkeypatch.setattr(_kept_files, "MAX_OVER_LIMIT", 1)
+    monkeypatch.setattr(kept_files, "MAX_OVER_LIMIT", 1)
     uids = {name: await create(world, name, {FILES_LINGER: "true"}) for name in ("first", "second")}
     layers = {uid: await layer(world, uid) for uid in uids.values()}
     for name, uid in uids.items():

@@ -3,10 +3,10 @@
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
-from sextant._project.deploying.node_support import check_node_support
-from sextant.api.docker_annotations import FILES_OF, KEEP_FILES
-from sextant.cri.annotations import KEPT_LAYER
-from sextant.node.lifecycle.docker_features import request_features
+from sextant._shared.cri.annotations import KEPT_LAYER
+from sextant._shared.kube.kinds.docker_annotations import FILES_OF, KEEP_FILES
+from sextant._systems.kubernetes.node.lifecycle.docker_features import request_features
+from sextant._tools.project.deploying.node_support import check_node_support
 
 
 def pod(namespace, uid, *, kept="web", files_of=""):

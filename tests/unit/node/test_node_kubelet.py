@@ -5,18 +5,18 @@ from typing import Any
 
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.cri import CRIClient
-from sextant.node.kubeletapi.podlogs import PodLogs, log_options, why
-from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.node.runtime_metrics import RuntimeOperationMetrics
-from sextant.node.usage.cadvisor import container_metrics
-from sextant.node.usage.kubeletmetrics import kubelet_metrics
-from sextant.node.usage.stats import NodeUsage, read_node_usage, resource_metrics, summary
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._systems.kubernetes.node.cri import CRIClient
+from sextant._systems.kubernetes.node.kubeletapi.podlogs import PodLogs, log_options, why
+from sextant._systems.kubernetes.node.kubeletapi.requesterror import RequestError
+from sextant._systems.kubernetes.node.runtime_metrics import RuntimeOperationMetrics
+from sextant._systems.kubernetes.node.usage.cadvisor import container_metrics
+from sextant._systems.kubernetes.node.usage.kubeletmetrics import kubelet_metrics
+from sextant._systems.kubernetes.node.usage.stats import NodeUsage, read_node_usage, resource_metrics, summary
 
 World = Any
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.node.volumes.hostpaths import HostPaths
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.node.volumes.hostpaths import HostPaths
 
 pytestmark = pytest.mark.slow
 

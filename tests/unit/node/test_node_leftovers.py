@@ -6,17 +6,17 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.apimachinery.status import bad_request
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
-from sextant.node.lifecycle.cgroup import PodCgroups
-from sextant.node.lifecycle.status_manager import StatusManager
-from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
-from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
-from sextant.node.volumes.manager import VolumeManager
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.kube.apimachinery.status import bad_request
+from sextant._systems.kubernetes.node.cleanup.sweep import orphan_pods, remove_strange_logs
+from sextant._systems.kubernetes.node.lifecycle.cgroup import PodCgroups
+from sextant._systems.kubernetes.node.lifecycle.status_manager import StatusManager
+from sextant._systems.kubernetes.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
+from sextant._systems.kubernetes.node.net.network import NodeNetwork, NodeNetworkConfig
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager
 
 World = Any
 BOX = Sandbox("s", 0, is_ready=True)
@@ -134,7 +134,7 @@ async def test_a_pod_that_comes_during_the_search_is_no_orphan(world: World, mon
         return await orphan_pods(*arguments)
 
     await world.start()
-    monkeypatch.setattr("sextant.node.agent.orphan_pods", overtaken)
+    monkeypatch.setattr("sextant._systems.kubernetes.node.agent.orphan_pods", overtaken)
     await world.agent._adopt_orphans()
     assert [worker.is_removed for worker in world.agent._workers.values()] == [False]
 
@@ -181,7 +181,7 @@ async def test_an_older_status_is_not_written_after_a_newer_one() -> None:
 
 
 def test_no_pod_starts_without_its_limit_on_processes(monkeypatch):
-    monkeypatch.setattr("sextant.node.lifecycle.cgroup.is_in_user_namespace", lambda: False)
+    monkeypatch.setattr("sextant._systems.kubernetes.node.lifecycle.cgroup.is_in_user_namespace", lambda: False)
     tree = Mock(set_limits=Mock(side_effect=OSError("rejected")))
     pod = {"metadata": {"uid": "u"}, "spec": {"containers": []}}
     PodCgroups(tree).make(pod)

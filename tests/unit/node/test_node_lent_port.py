@@ -6,27 +6,27 @@ import socket
 
 import pytest
 
-from sextant._project.deploying.ports import LocalPorts, expose
-from sextant._project.errors import DevError
-from sextant.api._projects import PUBLISHES_ANNOTATION
-from sextant.api.hostports import LOOPBACK, Claim
-from sextant.client import resources as r
-from sextant.cluster.layout import Layout
-from sextant.cluster.port_table import port_table
-from sextant.cluster.settings import ClusterSettings
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.errors import CodedError
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.auth import Credentials
-from sextant.images.remote.hosts import default_host
-from sextant.images.remote.resolver import Registry
-from sextant.node.net._lent_port import LentPortForwarder
-from sextant.node.net.forwarder import PortForwarder
-from sextant.node.net.localports import LocalPortPublisher
-from sextant.node.net.ownership import Ownership, ReservedPort
-from sextant.node.net.portguard import PortGuard
-from sextant.testing.ports import free_port
+from sextant._cluster.layout import Layout
+from sextant._cluster.port_table import port_table
+from sextant._cluster.settings import ClusterSettings
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.errors import CodedError
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.auth import Credentials
+from sextant._shared.images.remote.hosts import default_host
+from sextant._shared.images.remote.resolver import Registry
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds.hostports import LOOPBACK, Claim
+from sextant._shared.kube.kinds.projects import PUBLISHES_ANNOTATION
+from sextant._systems.kubernetes.node.net.forwarder import PortForwarder
+from sextant._systems.kubernetes.node.net.lent_port import LentPortForwarder
+from sextant._systems.kubernetes.node.net.localports import LocalPortPublisher
+from sextant._systems.kubernetes.node.net.ownership import Ownership, ReservedPort
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._tools.project.deploying.ports import LocalPorts, expose
+from sextant._tools.project.errors import DevError
+from sextant._tools.testkit.ports import free_port
 from tests.support.waits import becomes
 from tests.unit.cluster.test_cluster_load_balancers import balancer, client, events  # noqa: F401 - a fixture
 from tests.unit.dev.test_dev_compose_meaning import options_of
@@ -57,7 +57,7 @@ def test_the_port_is_lent_only_while_nothing_relies_on_it(tmp_path):
 @pytest.fixture
 def deploy(tmp_path, monkeypatch):
     """Return a function that deploys a service over its last deployment, and returns its port."""
-    monkeypatch.setattr("sextant._project.deploying.ports.require_free", lambda *_: None)
+    monkeypatch.setattr("sextant._tools.project.deploying.ports.require_free", lambda *_: None)
     ownership, live = Ownership(port_table(ClusterSettings(), Layout(tmp_path))), []
 
     def deploy(keys="image: x", target=5000, *, any_port=False):

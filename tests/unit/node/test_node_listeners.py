@@ -7,21 +7,26 @@ from functools import partial
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.dns.component import ClusterDNS
-from sextant.node.listeners import ListenersConfig, NodeListeners
-from sextant.node.net.network import NodeNetworkConfig
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._systems.kubernetes.node.dns.component import ClusterDNS
+from sextant._systems.kubernetes.node.listeners import ListenersConfig, NodeListeners
+from sextant._systems.kubernetes.node.net.network import NodeNetworkConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.cluster_dns import customize, short
 
 pytestmark = pytest.mark.slow
 
 
 def test_the_listeners_load_neither_the_agent_nor_the_cri():
-    script = "import sys, sextant.cluster.wiring.listeners; print(*sys.modules)"
+    script = "import sys, sextant._cluster.wiring.listeners; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-    assert {"sextant.node.agent", "sextant.node.cri", "sextant.runtime.server", "dns.message"}.isdisjoint(loaded)
+    assert {
+        "sextant._systems.kubernetes.node.agent",
+        "sextant._systems.kubernetes.node.cri",
+        "sextant._systems.containers.runtime.server",
+        "dns.message",
+    }.isdisjoint(loaded)
 
 
 async def test_further_nodes_share_a_zone_and_follow_the_custom_configuration():

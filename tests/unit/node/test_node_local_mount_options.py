@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from sextant.node.volumes.manager import VolumeManager
-from sextant.node.volumes.sources import Context
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager
+from sextant._systems.kubernetes.node.volumes.sources import Context
 from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
 
 

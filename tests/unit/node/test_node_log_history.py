@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.node.logs import _history
-from sextant.node.logs.reader import LogOptions, tail_text
+from sextant._systems.kubernetes.node.logs import history
+from sextant._systems.kubernetes.node.logs.reader import LogOptions, tail_text
 
 
 @pytest.fixture
@@ -24,8 +24,8 @@ def test_all_runs_are_one_log_if_asked_for(logs):
 
 
 def test_the_oldest_runs_go_first(logs, monkeypatch):
-    _history.trim_history(logs, 10, 3)
+    history.trim_history(logs, 10, 3)
     assert lines(logs, all_runs=True) == [7, 8, 9, 10, 11]
-    monkeypatch.setattr(_history, "MAX_BYTES", 40)
-    _history.trim_history(logs, 10, 3)
+    monkeypatch.setattr(history, "MAX_BYTES", 40)
+    history.trim_history(logs, 10, 3)
     assert lines(logs, all_runs=True) == [9, 10, 11]

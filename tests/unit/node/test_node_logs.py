@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.cri._logs.files import LogReader, rotated_files
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.node.cleanup.sweep import Sweeper
-from sextant.node.cri import POD_UID, CRIError
-from sextant.node.kubeletconfig import KubeletConfiguration
-from sextant.node.logs.reader import LogOptions, log_files, stream_log, tail_text
-from sextant.node.logs.rotation import MAX_BYTES, LogRotator
-from sextant.runtime.monitor.log import STDOUT, Log
+from sextant._shared.cri.logs.files import LogReader, rotated_files
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._systems.containers.runtime.monitor.log import STDOUT, Log
+from sextant._systems.kubernetes.node.cleanup.sweep import Sweeper
+from sextant._systems.kubernetes.node.cri import POD_UID, CRIError
+from sextant._systems.kubernetes.node.kubeletconfig import KubeletConfiguration
+from sextant._systems.kubernetes.node.logs.reader import LogOptions, log_files, stream_log, tail_text
+from sextant._systems.kubernetes.node.logs.rotation import MAX_BYTES, LogRotator
 
 STAMP = "2026-01-01T00:00:{:02d}.000000000Z"
 

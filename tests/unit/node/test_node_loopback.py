@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.api.hostports import LOOPBACK_ANNOTATION, PortPolicy
-from sextant.node.cri import CRIClient
-from sextant.node.net.loopback import LoopbackForwarding
-from sextant.node.net.ownership import Ownership
-from sextant.node.net.portguard import PortGuard
-from sextant.node.runtime_status import Sandbox
+from sextant._shared.kube.kinds.hostports import LOOPBACK_ANNOTATION, PortPolicy
+from sextant._systems.kubernetes.node.cri import CRIClient
+from sextant._systems.kubernetes.node.net.loopback import LoopbackForwarding
+from sextant._systems.kubernetes.node.net.ownership import Ownership
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._systems.kubernetes.node.runtime_status import Sandbox
 from tests.support.clusters import network_namespace, why_no_node
 
 READ = """

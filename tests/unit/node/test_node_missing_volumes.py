@@ -11,17 +11,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.client.resources import PERSISTENTVOLUMES
-from sextant.cluster._afresh import give_up
-from sextant.cluster._capture.disks import require_present
-from sextant.cluster._capture.errors import BackupError
-from sextant.cluster._stores import missing_volumes
-from sextant.cluster.layout import Layout
-from sextant.node.volumes._provisioned import CREATED, ProvisionedVolumes
-from sextant.node.volumes.manager import VolumeManager
-from sextant.node.volumes.reclaim import VolumeReclaimer
-from sextant.node.volumes.sources import Context, VolumeSourceError
+from sextant._cluster.afresh import give_up
+from sextant._cluster.capture.disks import require_present
+from sextant._cluster.capture.errors import BackupError
+from sextant._cluster.layout import Layout
+from sextant._cluster.stores import missing_volumes
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.client.resources import PERSISTENTVOLUMES
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager
+from sextant._systems.kubernetes.node.volumes.provisioned import CREATED, ProvisionedVolumes
+from sextant._systems.kubernetes.node.volumes.reclaim import VolumeReclaimer
+from sextant._systems.kubernetes.node.volumes.sources import Context, VolumeSourceError
 from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
 
 pytestmark = pytest.mark.slow
@@ -121,7 +121,7 @@ async def test_a_linked_volume_is_adopted_and_later_only_unlinked(world: Any, no
 def test_deletion_stops_at_a_bind_mount_of_the_same_disk(tmp_path: Path, point: str) -> None:
     (tmp_path / "share/photos").mkdir(parents=True)
     (tmp_path / point).mkdir(parents=True)
-    code = "import pathlib, sextant.foundation.trees as trees; trees.remove_tree(pathlib.Path('volume'))"
+    code = "import pathlib, sextant._shared.foundation.files.trees as trees; trees.remove_tree(pathlib.Path('volume'))"
     command = ["unshare", "--mount", "sh", "-c", f'mount --bind share {point} && "$0" -c "$1"', sys.executable, code]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert f"a file system is mounted there: '{point}'" in done.stderr
@@ -179,7 +179,7 @@ def test_a_work_directory_loses_its_read_only_folders_and_not_what_is_mounted_in
     (tmp_path / "share/photos").mkdir(parents=True)
     code = """if True:
         import subprocess
-        from sextant.foundation._temporary import work_directory
+        from sextant._shared.foundation.files.temporary import work_directory
         for script in ("mkdir -p a/b/c && chmod 0 a/b && chmod 500 a", "mkdir m && mount --bind ../share m"):
             with work_directory(".", "work-") as work:
                 subprocess.run(script, shell=True, cwd=work, check=True)

@@ -7,17 +7,17 @@ from functools import partial
 import orjson
 import pytest
 
-from sextant.apiserver.pki.certificates import Subject, issue, new_authority
-from sextant.client import resources as r
-from sextant.foundation.clock import SystemClock
-from sextant.node.config import KubeletTLS
-from sextant.node.kubeletconfig import read_kubelet_configuration
-from sextant.node.plugins import protocols
-from sextant.node.plugins.podresources import LISTER, SCHEMA
-from sextant.wire.grpc import GrpcChannel, GrpcError
-from sextant.wire.grpc.stubs import Stub
-from sextant.wire.http.client import HttpClient
-from sextant.wire.tls import ClientTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.kube.client import resources as r
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError
+from sextant._shared.wire.grpc.stubs import Stub
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.tls import ClientTLS
+from sextant._systems.kubernetes.apiserver.pki.certificates import Subject, issue, new_authority
+from sextant._systems.kubernetes.node.config import KubeletTLS
+from sextant._systems.kubernetes.node.kubeletconfig import read_kubelet_configuration
+from sextant._systems.kubernetes.node.plugins import protocols
+from sextant._systems.kubernetes.node.plugins.podresources import LISTER, SCHEMA
 from tests.unit.node.test_node_plugins import WIDGET, plugin
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from tests.support.clusters import needs_node
 pytestmark = [pytest.mark.slow, *needs_node]
 
 NESTED = """
-from sextant.node.volumes.atomic_writer import PayloadFile, make_mount_point, write_payload
+from sextant._systems.kubernetes.node.volumes.atomic_writer import PayloadFile, make_mount_point, write_payload
 
 volume, claim = Path("volume").absolute(), Path("claim").absolute()
 claim.mkdir()
@@ -40,7 +40,7 @@ print(is_mount_point(node), (node / "volumes/data").read_text())
 
 
 def printed_by(script, directory):
-    script = f"from pathlib import Path\nfrom sextant.node.volumes.mounter import *\n{script}"
+    script = f"from pathlib import Path\nfrom sextant._systems.kubernetes.node.volumes.mounter import *\n{script}"
     command = ["unshare", "--mount", sys.executable, "-c", script]
     return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.foundation.programs import Outcome
-from sextant.node.volumes import _nfs
-from sextant.node.volumes.manager import VolumeManager
-from sextant.node.volumes.sources import Context, VolumeSourceError
+from sextant._shared.foundation.programs import Outcome
+from sextant._systems.kubernetes.node.volumes import nfs
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager
+from sextant._systems.kubernetes.node.volumes.sources import Context, VolumeSourceError
 from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
 
 SHARE = {"server": "nas.example", "path": "/share"}
@@ -35,10 +35,10 @@ class Machine:
 @pytest.fixture
 def machine(monkeypatch, tmp_path):
     machine = Machine(tmp_path)
-    monkeypatch.setattr(_nfs, "run_program", machine.run)
-    monkeypatch.setattr(_nfs, "mounts_below", lambda _parent: list(machine.mounts))
-    monkeypatch.setattr(_nfs, "find_program", str)
-    monkeypatch.setattr(_nfs, "is_in_user_namespace", bool)
+    monkeypatch.setattr(nfs, "run_program", machine.run)
+    monkeypatch.setattr(nfs, "mounts_below", lambda _parent: list(machine.mounts))
+    monkeypatch.setattr(nfs, "find_program", str)
+    monkeypatch.setattr(nfs, "is_in_user_namespace", bool)
     return machine
 
 
@@ -72,6 +72,6 @@ async def test_an_export_is_mounted_until_its_pod_is_removed(machine, volume, ar
     ],
 )
 async def test_no_pod_gets_the_bare_mount_point(machine, monkeypatch, function, result, cause):
-    monkeypatch.setattr(_nfs, function, lambda *_: result)
+    monkeypatch.setattr(nfs, function, lambda *_: result)
     with pytest.raises(VolumeSourceError, match=cause):
         await machine.make({"nfs": SHARE})

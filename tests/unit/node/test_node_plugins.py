@@ -5,9 +5,9 @@ from functools import partial
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.node.plugins import protocols
-from sextant.wire.grpc import GrpcError, Status
+from sextant._shared.kube.client import resources as r
+from sextant._shared.wire.grpc import GrpcError, Status
+from sextant._systems.kubernetes.node.plugins import protocols
 from tests.support.node_plugins import plugin
 
 pytestmark = pytest.mark.slow

@@ -7,15 +7,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.cri.sysctls import path_of
-from sextant.foundation.config import ConfigError
-from sextant.node.kubeletconfig import read_kubelet_configuration
-from sextant.node.pod.admission import forbidden_sysctl
-from sextant.node.pod.criconfig import linux_resources, mount
-from sextant.node.pod.environment import EnvironmentSourceError, resource_value
-from sextant.node.pod.resources import pod_amounts
-from sextant.node.volumes.envfiles import file_variables, value_in
-from sextant.testing.fake_cri import CallError
+from sextant._shared.cri.sysctls import path_of
+from sextant._shared.foundation.config import ConfigError
+from sextant._systems.kubernetes.node.kubeletconfig import read_kubelet_configuration
+from sextant._systems.kubernetes.node.pod.admission import forbidden_sysctl
+from sextant._systems.kubernetes.node.pod.criconfig import linux_resources, mount
+from sextant._systems.kubernetes.node.pod.environment import EnvironmentSourceError, resource_value
+from sextant._systems.kubernetes.node.pod.resources import pod_amounts
+from sextant._systems.kubernetes.node.volumes.envfiles import file_variables, value_in
+from sextant._tools.testkit.fake_cri import CallError
 
 
 def test_unsafe_sysctls_need_the_nodes_consent(tmp_path: Path) -> None:

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from sextant.node.dns.resolvconf import ResolverSettings, parse_resolv_conf, read_resolv_conf
-from sextant.node.pod.dns import DNSSettings, dns_config, dns_problems
+from sextant._systems.kubernetes.node.dns.resolvconf import ResolverSettings, parse_resolv_conf, read_resolv_conf
+from sextant._systems.kubernetes.node.pod.dns import DNSSettings, dns_config, dns_problems
 
 HOST = DNSSettings("10.96.0.10", "cluster.local", ("192.0.2.1",), ("corp.example",), ("ndots:2", "rotate"))
 

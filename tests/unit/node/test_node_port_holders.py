@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.node.net.holders import PortHolders
+from sextant._systems.kubernetes.node.net.holders import PortHolders
 
 
 @pytest.mark.parametrize("host_network", [False, True])

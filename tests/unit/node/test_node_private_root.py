@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.node.volumes._private_root import PrivateRoot
-from sextant.node.volumes.hostpaths import HostPaths
+from sextant._systems.kubernetes.node.volumes.hostpaths import HostPaths
+from sextant._systems.kubernetes.node.volumes.private_root import PrivateRoot
 
 
 @pytest.fixture

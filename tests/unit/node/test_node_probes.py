@@ -8,14 +8,14 @@ from typing import Any, Self
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
-from sextant.node.lifecycle.hooks import run_hook
-from sextant.node.lifecycle.prober import ProbeResult, attentive_timeout
-from sextant.wire.grpc import GrpcError, GrpcServer, Health, Services, Serving, Status
-from sextant.wire.http.server import TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client import resources as r
+from sextant._shared.wire.grpc import GrpcError, GrpcServer, Health, Services, Serving, Status
+from sextant._shared.wire.http.server import TCPListener
+from sextant._systems.kubernetes.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
+from sextant._systems.kubernetes.node.lifecycle.hooks import run_hook
+from sextant._systems.kubernetes.node.lifecycle.prober import ProbeResult, attentive_timeout
 
 World = Any
 

@@ -10,25 +10,25 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.api import loadbalancers
-from sextant.api.hostports import PORTS_ANNOTATION, PortPolicy
-from sextant.cli import nodeaddress
-from sextant.cli.commands.up import settings_for, up
-from sextant.client import resources as r
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision.host_checks import host_conflicts
-from sextant.controllers.servicelb import NODE_LABEL, NOT_PUBLISHED
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.listeners import ListeningSocket, read_listeners, socket_owner
-from sextant.foundation.tasks import TaskSet
-from sextant.node.net import holders, published
-from sextant.node.net.ownership import Ownership
-from sextant.node.net.portguard import PortGuard
-from sextant.node.net.routes import Route
-from sextant.node.services.model import service_ports
-from sextant.node.services.nftables_proxier import table_of
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.supervision.host_checks import host_conflicts
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.concurrency.tasks import TaskSet
+from sextant._shared.foundation.linux.listeners import ListeningSocket, read_listeners, socket_owner
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.kinds import loadbalancers
+from sextant._shared.kube.kinds.hostports import PORTS_ANNOTATION, PortPolicy
+from sextant._systems.kubernetes.controllers.servicelb import NODE_LABEL, NOT_PUBLISHED
+from sextant._systems.kubernetes.node.net import holders, published
+from sextant._systems.kubernetes.node.net.ownership import Ownership
+from sextant._systems.kubernetes.node.net.portguard import PortGuard
+from sextant._systems.kubernetes.node.net.routes import Route
+from sextant._systems.kubernetes.node.services.model import service_ports
+from sextant._systems.kubernetes.node.services.nftables_proxier import table_of
+from sextant._tools.cli import nodeaddress
+from sextant._tools.cli.commands.up import settings_for, up
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.support.waits import becomes
 

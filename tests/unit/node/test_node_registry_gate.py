@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.api.hostports import LOOPBACK, REGISTRY_ANNOTATION, loopback_ports, writable_repositories
-from sextant.foundation.lifecycle import running
-from sextant.images.errors import CodedError
-from sextant.node.net._registry_gate import registry_gate
-from sextant.node.net.forwarder import local_socket
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.errors import CodedError
+from sextant._shared.kube.kinds.hostports import LOOPBACK, REGISTRY_ANNOTATION, loopback_ports, writable_repositories
+from sextant._systems.kubernetes.node.net.forwarder import local_socket
+from sextant._systems.kubernetes.node.net.registry_gate import registry_gate
 from tests.support.certificates import Authority
 from tests.support.registries import KEY, serving
 

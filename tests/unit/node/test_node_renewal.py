@@ -2,12 +2,12 @@
 
 from pathlib import Path
 
-from sextant.client.kubeconfig import single_user, write
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring import join
-from sextant.cluster.wiring.identity import node_kubeconfig
-from sextant.wire.http.messages import TransportError
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings
+from sextant._cluster.wiring import join
+from sextant._cluster.wiring.identity import node_kubeconfig
+from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._shared.wire.http.messages import TransportError
 
 
 async def test_a_renewal_without_the_api_is_only_put_off(tmp_path: Path, monkeypatch, caplog) -> None:

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.client.rest import STRATEGIC_PATCH
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.rest import STRATEGIC_PATCH
 
 pytestmark = pytest.mark.slow
 

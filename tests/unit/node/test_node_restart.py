@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.client.resources import NODES
+from sextant._shared.kube.client import resources as r
+from sextant._shared.kube.client.resources import NODES
 
 pytestmark = pytest.mark.ci
 

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from sextant.node.pod.actions import NO_PROBES, compute
-from sextant.node.pod.restart_all import current_round, with_rounds
-from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
+from sextant._systems.kubernetes.node.pod.actions import NO_PROBES, compute
+from sextant._systems.kubernetes.node.pod.restart_all import current_round, with_rounds
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 RULES = [{"action": "RestartAllContainers", "exitCodes": {"operator": "NotIn", "values": [0]}}]
 INITS = [{"name": "init"}, {"name": "side", "restartPolicy": "Always", "restartPolicyRules": RULES}]

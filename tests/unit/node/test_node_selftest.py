@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.foundation.clock import VirtualClock
-from sextant.node.dns import message as dns
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.kubernetes.node.dns import message as dns
 from tests.support.hosts import (
     mock_program,
     needs_own_host,
@@ -33,7 +33,7 @@ def layout(tmp_path: Path) -> Layout:
 def lose_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the timeouts, once packets are bound to be lost."""
     for name in ("TIMEOUTS_SECONDS", "PATIENT_TIMEOUTS_SECONDS"):
-        monkeypatch.setattr(f"sextant.node.net.monitor.{name}", (0.2,))
+        monkeypatch.setattr(f"sextant._systems.kubernetes.node.net.monitor.{name}", (0.2,))
 
 
 def firewall(table: str, hook: str, rules: str) -> None:
@@ -93,21 +93,21 @@ async def test_a_lost_route_to_the_pods_is_named(layout, monkeypatch):
     async with node_network(layout):
         sh("ip route delete 10.88.0.0/16")
     lose_patience(monkeypatch)
-    monkeypatch.setattr("sextant.runtime.net.bridge.BridgeNetwork.start", AsyncMock())
+    monkeypatch.setattr("sextant._systems.containers.runtime.net.bridge.BridgeNetwork.start", AsyncMock())
     async with node_network(layout) as (_, network):
         assert "the host has no route to the pod range 10.88.0.0/16" in network.problem
 
 
 @on_own_host
 async def test_a_reply_without_the_record_is_a_failure(layout, monkeypatch):
-    monkeypatch.setattr("sextant.node.dns.zone.Zone.answer", lambda *_: dns.Answer(dns.SERVFAIL))
+    monkeypatch.setattr("sextant._systems.kubernetes.node.dns.zone.Zone.answer", lambda *_: dns.Answer(dns.SERVFAIL))
     async with node_network(layout) as (_, network):
         assert "cluster DNS at 10.96.0.10 does not answer the pod network (No data available)" in network.problem
 
 
 @on_own_host
 async def test_a_slow_machine_is_no_failure(layout, monkeypatch):
-    monkeypatch.setattr("sextant.node.net.monitor.TIMEOUTS_SECONDS", (0.0,))
+    monkeypatch.setattr("sextant._systems.kubernetes.node.net.monitor.TIMEOUTS_SECONDS", (0.0,))
     async with node_network(layout) as (_, network):
         assert (network.problem, network.untested) == ("", "")
 
@@ -155,7 +155,7 @@ async def test_sysctls_and_routes_are_restored(layout):
 
 @on_own_host
 async def test_it_says_that_it_did_not_run_where_a_cni_plugin_connects_the_pods(layout, monkeypatch):
-    monkeypatch.setattr("sextant.runtime.net.bridge.BridgeNetwork.start", AsyncMock())
+    monkeypatch.setattr("sextant._systems.containers.runtime.net.bridge.BridgeNetwork.start", AsyncMock())
     async with node_network(layout) as (_, network):
         assert (network.problem, network.untested) == ("", "a CNI plug-in or another runtime connects the pods")
         assert "sextant-test" not in sh("ip link")

@@ -1,6 +1,6 @@
 """Only addresses get into packet rules."""
 
-from sextant.node.services.model import addresses_of, endpoints_of
+from sextant._systems.kubernetes.node.services.model import addresses_of, endpoints_of
 
 HOSTILE = ["example.com", "10.0.0.1; drop", "10.0.0.0/8", "fe80::1%x", "None", "", "10.0.0.1\n"]
 

@@ -14,10 +14,16 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from sextant.foundation.conntrack import Flow
-from sextant.node.services.conntrack import ServedFlows
-from sextant.node.services.model import Endpoint, ServicePort, service_ports
-from sextant.node.services.nftables_proxier import Table, removal, table_from_listing, table_of, transaction
+from sextant._shared.foundation.linux.conntrack import Flow
+from sextant._systems.kubernetes.node.services.conntrack import ServedFlows
+from sextant._systems.kubernetes.node.services.model import Endpoint, ServicePort, service_ports
+from sextant._systems.kubernetes.node.services.nftables_proxier import (
+    Table,
+    removal,
+    table_from_listing,
+    table_of,
+    transaction,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -307,10 +313,10 @@ def test_connections_are_spread_kept_and_refused(namespace: Namespace) -> None:
 
 TALK = """
 import socket, subprocess, sys
-from sextant.foundation.conntrack import forget_flows, local_addresses
-from sextant.node.services.model import Endpoint, ServicePort
-from sextant.node.services.nftables_proxier import table_of, transaction
-from sextant.node.services.conntrack import ServedFlows
+from sextant._shared.foundation.linux.conntrack import forget_flows, local_addresses
+from sextant._systems.kubernetes.node.services.model import Endpoint, ServicePort
+from sextant._systems.kubernetes.node.services.nftables_proxier import table_of, transaction
+from sextant._systems.kubernetes.node.services.conntrack import ServedFlows
 servers = {}
 for host in ("10.88.0.2", "10.88.0.3"):
     servers[host] = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from sextant.node.cri import CRIClient, CRIError
-from sextant.node.lifecycle.shutdown import end_pods
-from sextant.testing.fake_cri import CallError
-from sextant.wire.http.client import HttpClient
+from sextant._shared.wire.http.client import HttpClient
+from sextant._systems.kubernetes.node.cri import CRIClient, CRIError
+from sextant._systems.kubernetes.node.lifecycle.shutdown import end_pods
+from sextant._tools.testkit.fake_cri import CallError
 
 pytestmark = pytest.mark.slow
 

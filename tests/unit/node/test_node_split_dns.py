@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cluster.layout import Layout
-from sextant.node.dns import message as dns
-from sextant.node.dns.forward import Forwarder
+from sextant._cluster.layout import Layout
+from sextant._systems.kubernetes.node.dns import message as dns
+from sextant._systems.kubernetes.node.dns.forward import Forwarder
 from tests.support.hosts import needs_own_host, node_network, on_own_host, sh
 
 pytestmark = [pytest.mark.slow, *needs_own_host]

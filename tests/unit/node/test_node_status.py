@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
-from sextant.api.strategies.podstatus import check_pod_status
-from sextant.apimachinery.meta import rfc3339
-from sextant.node.lifecycle.status_manager import status_patch
-from sextant.node.pod.actions import PodActions, Probes, compute, garbage
-from sextant.node.pod.containerstatus import StatusInputs, WaitingReason, go_duration
-from sextant.node.pod.status import merge_conditions, pod_status
-from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.kinds.strategies.podstatus import check_pod_status
+from sextant._systems.kubernetes.node.lifecycle.status_manager import status_patch
+from sextant._systems.kubernetes.node.pod.actions import PodActions, Probes, compute, garbage
+from sextant._systems.kubernetes.node.pod.containerstatus import StatusInputs, WaitingReason, go_duration
+from sextant._systems.kubernetes.node.pod.status import merge_conditions, pod_status
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True, addresses=("10.0.0.5",))
 NOW = 1_700_000_000.0

@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.node.cleanup.imagegc import ImageGCManager
-from sextant.node.cleanup.localstorage import disk_usage, excess
-from sextant.node.cri import CRIError
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._systems.kubernetes.node.cleanup.imagegc import ImageGCManager
+from sextant._systems.kubernetes.node.cleanup.localstorage import disk_usage, excess
+from sextant._systems.kubernetes.node.cri import CRIError
 
 World = Any
 

@@ -13,10 +13,11 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from sextant.foundation import _nftables_seal, nftables, programs
-from sextant.foundation.clock import VirtualClock
-from sextant.node.net import network, policies, policyrules, tunnel
-from sextant.runtime.net import bridge
+from sextant._shared.foundation import programs
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.linux import nftables, nftables_seal
+from sextant._systems.containers.runtime.net import bridge
+from sextant._systems.kubernetes.node.net import network, policies, policyrules, tunnel
 from tests.support.clusters import why_no_node
 
 
@@ -53,7 +54,7 @@ class Machine:
 async def machine(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Machine]:
     machine = Machine()
     monkeypatch.setattr(nftables, "_subscribe", lambda: None)
-    for module in (nftables, _nftables_seal):  # the real kernel has these tables after `make up`
+    for module in (nftables, nftables_seal):  # the real kernel has these tables after `make up`
         monkeypatch.setattr(module, "query", lambda *_: [])
     for module in (programs, bridge):
         monkeypatch.setattr(module, "run_program", machine.run)
@@ -169,8 +170,8 @@ async def test_a_loss_that_netlink_shows_is_mended_at_once(machine: Machine, mon
 
 FLUSH = """
 import asyncio, subprocess
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.nftables import TableWatch
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.linux.nftables import TableWatch
 
 async def main():
     watch = TableWatch("ip ours", VirtualClock())  # time stands still, so no poll helps
@@ -199,9 +200,9 @@ DAMAGE = """
 import asyncio, subprocess, tempfile
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
-from sextant.foundation.clock import SystemClock
-from sextant.node.net import network, policies, policyrules
-from sextant.runtime.net import bridge
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.kubernetes.node.net import network, policies, policyrules
+from sextant._systems.containers.runtime.net import bridge
 
 def informer(*objects):
     return Mock(wait_synced=AsyncMock(), lister=Mock(list=lambda: list(objects)))

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.netns import open_socket
-from sextant.node.services.model import service_ports
-from sextant.node.services.nftables_proxier import MASQUERADE_MARK, table_of, transaction
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.kubernetes.node.services.model import service_ports
+from sextant._systems.kubernetes.node.services.nftables_proxier import MASQUERADE_MARK, table_of, transaction
 from tests.support.hosts import needs_own_host, new_netns, on_own_host, sh, uplink
 
 pytestmark = [pytest.mark.slow, *needs_own_host]

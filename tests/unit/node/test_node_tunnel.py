@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster.nodes import link
-from sextant.cluster.settings import ClusterSettings
-from sextant.foundation.netns import open_socket
-from sextant.node.net.tunnel import NODES_LINK, PORT, Tunnel
+from sextant._cluster.nodes import link
+from sextant._cluster.settings import ClusterSettings
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.kubernetes.node.net.tunnel import NODES_LINK, PORT, Tunnel
 from tests.support.hosts import needs_own_host, new_netns, on_own_host, sh, uplink
 
 pytestmark = needs_own_host

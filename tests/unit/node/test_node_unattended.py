@@ -5,24 +5,24 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.apimachinery.meta import rfc3339
-from sextant.client import resources as r
-from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.clock import VirtualClock
-from sextant.node.cleanup.imagegc import ImageGCManager
-from sextant.node.cri import CRIError
-from sextant.node.lifecycle.cgroup import PodCgroups
-from sextant.node.lifecycle.hooks import PostStartHooks
-from sextant.node.lifecycle.prober import ProbeManager
-from sextant.node.lifecycle.termination import PodTerminator
-from sextant.node.logs.rotation import LogRotator
-from sextant.node.machine.capacity import NodeCapacity
-from sextant.node.pod.criconfig import linux_resources
-from sextant.node.pod.hostsfile import hosts_mount
-from sextant.node.runtime_status import Container, RuntimePodStatus, State
-from sextant.node.thresholds import Observation
-from sextant.node.volumes.tokens import TokenCache
-from sextant.runtime.monitor.log import STDOUT, Log
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.kube.apimachinery.meta import rfc3339
+from sextant._shared.kube.client import resources as r
+from sextant._systems.containers.runtime.monitor.log import STDOUT, Log
+from sextant._systems.kubernetes.node.cleanup.imagegc import ImageGCManager
+from sextant._systems.kubernetes.node.cri import CRIError
+from sextant._systems.kubernetes.node.lifecycle.cgroup import PodCgroups
+from sextant._systems.kubernetes.node.lifecycle.hooks import PostStartHooks
+from sextant._systems.kubernetes.node.lifecycle.prober import ProbeManager
+from sextant._systems.kubernetes.node.lifecycle.termination import PodTerminator
+from sextant._systems.kubernetes.node.logs.rotation import LogRotator
+from sextant._systems.kubernetes.node.machine.capacity import NodeCapacity
+from sextant._systems.kubernetes.node.pod.criconfig import linux_resources
+from sextant._systems.kubernetes.node.pod.hostsfile import hosts_mount
+from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus, State
+from sextant._systems.kubernetes.node.thresholds import Observation
+from sextant._systems.kubernetes.node.volumes.tokens import TokenCache
 
 COMMAND = {"exec": {"command": ["true"]}}
 

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.node.lifecycle._kept_files import KeptFiles
-from sextant.node.volumes.csi import CSIVolumes
-from sextant.node.volumes.layout import CSI
-from sextant.runtime._containerd.execution.bundles import Bundles
-from sextant.runtime._containerd.records import Records
-from sextant.runtime.image.snapshots import read_snapshots
-from sextant.runtime.pods._salvage import Salvage
+from sextant._systems.containers.runtime.containerd.execution.bundles import Bundles
+from sextant._systems.containers.runtime.containerd.records import Records
+from sextant._systems.containers.runtime.image.snapshots import read_snapshots
+from sextant._systems.containers.runtime.pods.salvage import Salvage
+from sextant._systems.kubernetes.node.lifecycle.kept_files import KeptFiles
+from sextant._systems.kubernetes.node.volumes.csi import CSIVolumes
+from sextant._systems.kubernetes.node.volumes.layout import CSI
 from tests.support.other_user import locked_out_of, public_folder
 
 READERS = {

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from sextant.node.volumes.atomic_writer import PayloadFile, write_payload
-from sextant.node.volumes.manager import container_mounts
+from sextant._systems.kubernetes.node.volumes.atomic_writer import PayloadFile, write_payload
+from sextant._systems.kubernetes.node.volumes.manager import container_mounts
 
 
 def readonly_by_path(pod_dir: Path, volumes: dict[str, Path], **options: bool) -> dict[str, bool]:

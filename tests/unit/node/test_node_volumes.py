@@ -12,17 +12,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.node.lifecycle.userns import FIRST, UserNamespaces
-from sextant.node.volumes.atomic_writer import (
+from sextant._systems.kubernetes.node.lifecycle.userns import FIRST, UserNamespaces
+from sextant._systems.kubernetes.node.volumes.atomic_writer import (
     PayloadFile,
     PayloadPathError,
     check_path,
     make_mount_point,
     write_payload,
 )
-from sextant.node.volumes.manager import VolumeManager, container_mounts, unmount_below
-from sextant.node.volumes.sources import Context, VolumeSourceError
-from sextant.node.volumes.subpath import SubPathError, bind, open_beneath
+from sextant._systems.kubernetes.node.volumes.manager import VolumeManager, container_mounts, unmount_below
+from sextant._systems.kubernetes.node.volumes.sources import Context, VolumeSourceError
+from sextant._systems.kubernetes.node.volumes.subpath import SubPathError, bind, open_beneath
 
 
 class Objects:

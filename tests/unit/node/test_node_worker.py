@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.node.cri import CRIClient, CRIError
-from sextant.node.lifecycle.faults import is_node_fault
-from sextant.testing.fake_cri import CallError
+from sextant._shared.kube.client import resources as r
+from sextant._systems.kubernetes.node.cri import CRIClient, CRIError
+from sextant._systems.kubernetes.node.lifecycle.faults import is_node_fault
+from sextant._tools.testkit.fake_cri import CallError
 
 pytestmark = pytest.mark.slow
 

@@ -7,16 +7,16 @@ import subprocess
 
 import pytest
 
-from sextant.addons.pipelines.catalogue import catalogue_text
-from sextant.addons.pipelines.commit_status import CommitStatus, CommitStatusError
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.addons.pipelines.taskrun.steps import Attempt
-from sextant.cli.commands.supply.pipeline import pipeline
-from sextant.dev.delivery.initialization import Options, initialize
-from sextant.foundation import yamlio
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster.addons.pipelines.catalogue import catalogue_text
+from sextant._cluster.addons.pipelines.commit_status import CommitStatus, CommitStatusError
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.addons.pipelines.taskrun.steps import Attempt
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.cli.commands.supply.pipeline import pipeline
+from sextant._tools.dev.delivery.initialization import Options, initialize
 from tests.support.cli_runner import CliRunner
 from tests.unit.pipelines.test_pipelines_init import GO, project
 from tests.unit.pipelines.test_pipelines_plan import Simulation, task

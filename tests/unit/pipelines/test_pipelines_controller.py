@@ -10,20 +10,20 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.addons.pipelines.chains.signer import SIGNED, Signer
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.addons.pipelines.model.runs import condition_of, is_done
-from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CLUSTERROLES, LEASES, PODS, SECRETS, SERVICEACCOUNTS
-from sextant.foundation import yamlio
-from sextant.foundation.lifecycle import running
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.manifest import OCI_LAYER, Descriptor
-from sextant.images.signing.attach import append_layer
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines.chains.signer import SIGNED, Signer
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.addons.pipelines.model.runs import condition_of, is_done
+from sextant._cluster.addons.pipelines.taskrun.reconciler import TaskRunReconciler
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.manifest import OCI_LAYER, Descriptor
+from sextant._shared.images.signing.attach import append_layer
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CLUSTERROLES, LEASES, PODS, SECRETS, SERVICEACCOUNTS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant

@@ -1,6 +1,6 @@
 """Provenance tells where the source was, not how to get in."""
 
-from sextant.addons.pipelines.chains.provenance import without_credentials
+from sextant._cluster.addons.pipelines.chains.provenance import without_credentials
 
 
 def test_passwords_and_tokens_leave_urls():

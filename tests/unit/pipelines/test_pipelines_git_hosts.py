@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.addons.pipelines.git import GitError, GitRemote
-from sextant.wire.egress import EgressPolicy
+from sextant._cluster.addons.pipelines.git import GitError, GitRemote
+from sextant._shared.wire.egress import EgressPolicy
 from tests.support.certificates import Authority
 from tests.support.git_servers import serving_git
 

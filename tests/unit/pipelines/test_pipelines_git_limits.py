@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from sextant.addons.pipelines import git
-from sextant.foundation.clock import SystemClock
-from sextant.wire.egress import EgressPolicy, entry_for
+from sextant._cluster.addons.pipelines import git
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.egress import EgressPolicy, entry_for
 from tests.support.peers import needs_peer
 from tests.support.waits import becomes
 

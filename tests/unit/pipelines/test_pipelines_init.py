@@ -6,21 +6,21 @@ import socket
 
 import pytest
 
-from sextant._project.errors import DevError
-from sextant._project.sources.python_project import PythonProject
-from sextant.addons.imagepolicy.definition import POLICIES
-from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKS
-from sextant.addons.pipelines.model.params import values_of
-from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, TEMPLATES
-from sextant.addons.pipelines.triggers.templates import render
-from sextant.client.resources import SECRETS
-from sextant.dev.delivery.dependencies import install_dependencies, requirements_for_tests
-from sextant.dev.delivery.initialization import Options, _proxy_of, initialize
-from sextant.dev.delivery.planning import project_directory
-from sextant.dev.delivery.repository import fetch_url
-from sextant.foundation import yamlio
-from sextant.images.registry.dependencies.rules import PYPI
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.imagepolicy.definition import POLICIES
+from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKS
+from sextant._cluster.addons.pipelines.model.params import values_of
+from sextant._cluster.addons.pipelines.triggers.kinds import EVENTLISTENERS, TEMPLATES
+from sextant._cluster.addons.pipelines.triggers.templates import render
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.images.registry.dependencies.rules import PYPI
+from sextant._shared.kube.client.resources import SECRETS
+from sextant._tools.dev.delivery.dependencies import install_dependencies, requirements_for_tests
+from sextant._tools.dev.delivery.initialization import Options, _proxy_of, initialize
+from sextant._tools.dev.delivery.planning import project_directory
+from sextant._tools.dev.delivery.repository import fetch_url
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.sources.python_project import PythonProject
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.certificates import Authority
 from tests.support.git_servers import git
 from tests.support.package_indexes import PackageIndex

@@ -5,23 +5,23 @@ import re
 
 import pytest
 
-from sextant._project.errors import DevError
-from sextant._project.trust.approval import Trust
-from sextant.addons.pipelines.model.credentials import credential_files
-from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
-from sextant.addons.pipelines.triggers.kinds import GITPOLLERS, TEMPLATES
-from sextant.cli.main import cli
-from sextant.client.resources import SECRETS, SERVICEACCOUNTS
-from sextant.dev.delivery._pins import pinned_tool_image
-from sextant.dev.delivery._starting import start_run
-from sextant.dev.delivery._tokens import Tokens
-from sextant.dev.delivery.initialization import Options, initialize
-from sextant.dev.delivery.tools import ToolImages
-from sextant.images.content import ContentStore
-from sextant.images.local import load_image
-from sextant.images.oci.layout import write_archive, write_layer
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines.model.credentials import credential_files
+from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
+from sextant._cluster.addons.pipelines.triggers.kinds import GITPOLLERS, TEMPLATES
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import write_archive, write_layer
+from sextant._shared.images.remote.access import Access
+from sextant._shared.kube.client.resources import SECRETS, SERVICEACCOUNTS
+from sextant._tools.cli.main import cli
+from sextant._tools.dev.delivery.initialization import Options, initialize
+from sextant._tools.dev.delivery.pins import pinned_tool_image
+from sextant._tools.dev.delivery.starting import start_run
+from sextant._tools.dev.delivery.tokens import Tokens
+from sextant._tools.dev.delivery.tools import ToolImages
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 from tests.support.git_servers import git

@@ -6,17 +6,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._project.errors import DevError
-from sextant._project.trust.approval import Trust
-from sextant._project.trust.review import host_access
-from sextant.addons.imagepolicy.definition import POLICIES
-from sextant.addons.pipelines.catalogue import catalogue_text
-from sextant.addons.pipelines.taskrun.pod import PodBuilder
-from sextant.addons.pipelines.taskrun.steps import Attempt
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.persistence.encoded import encode
-from sextant.client.lookup import find
-from sextant.client.resources import (
+from sextant._cluster.addons.imagepolicy.definition import POLICIES
+from sextant._cluster.addons.pipelines.catalogue import catalogue_text
+from sextant._cluster.addons.pipelines.taskrun.pod import PodBuilder
+from sextant._cluster.addons.pipelines.taskrun.steps import Attempt
+from sextant._cluster.layout import Layout
+from sextant._cluster.settings import ClusterSettings, save_settings
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.lookup import find
+from sextant._shared.kube.client.resources import (
     CLUSTERROLEBINDINGS,
     CONFIGMAPS,
     NAMESPACES,
@@ -25,12 +24,13 @@ from sextant.client.resources import (
     ROLES,
     SERVICEACCOUNTS,
 )
-from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.dev.delivery.initialization import Options, initialize
-from sextant.foundation import yamlio
-from sextant.store.engine import PutRequest
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._systems.etcd.engine import PutRequest
+from sextant._systems.kubernetes.apiserver.persistence.encoded import encode
+from sextant._tools.dev.delivery.initialization import Options, initialize
+from sextant._tools.project.errors import DevError
+from sextant._tools.project.trust.approval import Trust
+from sextant._tools.project.trust.review import host_access
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow_list
 from tests.support.git_servers import git
 from tests.support.package_indexes import PackageIndex, zipped
@@ -74,7 +74,7 @@ class Repository:
 @pytest.fixture(autouse=True)
 def unasked_registries(monkeypatch):
     """The registries that these tests name do not exist."""
-    monkeypatch.setattr("sextant.dev.delivery._open_registry._ask_registry", AsyncMock(return_value=[]))
+    monkeypatch.setattr("sextant._tools.dev.delivery.open_registry._ask_registry", AsyncMock(return_value=[]))
 
 
 @pytest.fixture

@@ -4,13 +4,13 @@ import base64
 
 import pytest
 
-from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKRUNS
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.addons.pipelines.taskrun.outbound import StepOutbound
-from sextant.client.resources import EVENTS, PODS, SECRETS, SERVICEACCOUNTS
-from sextant.foundation.lifecycle import running
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.addons.pipelines.taskrun.outbound import StepOutbound
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.resources import EVENTS, PODS, SECRETS, SERVICEACCOUNTS
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.certificates import Authority
 from tests.support.pipelines import TASK, create
 from tests.support.waits import becomes

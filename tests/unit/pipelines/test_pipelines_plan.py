@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.addons.pipelines.model.params import as_pairs, bind, holds, values_of
-from sextant.addons.pipelines.model.runs import RunError, condition_of, is_done, mark
-from sextant.addons.pipelines.model.validation import check_pipeline
-from sextant.addons.pipelines.model.variables import substitute
-from sextant.addons.pipelines.pipelinerun.plan import Plan, Skip
-from sextant.apimachinery.meta import rfc3339
+from sextant._cluster.addons.pipelines.model.params import as_pairs, bind, holds, values_of
+from sextant._cluster.addons.pipelines.model.runs import RunError, condition_of, is_done, mark
+from sextant._cluster.addons.pipelines.model.validation import check_pipeline
+from sextant._cluster.addons.pipelines.model.variables import substitute
+from sextant._cluster.addons.pipelines.pipelinerun.plan import Plan, Skip
+from sextant._shared.kube.apimachinery.meta import rfc3339
 
 NEVER = [{"input": "a", "operator": "in", "values": ["b"]}]
 

@@ -1,7 +1,7 @@
 """Which finished runs are deleted."""
 
-from sextant.addons.pipelines.pruner import KEEP, prunable
-from sextant.apimachinery.meta import rfc3339
+from sextant._cluster.addons.pipelines.pruner import KEEP, prunable
+from sextant._shared.kube.apimachinery.meta import rfc3339
 
 
 def run(name, ended, succeeded="True", **metadata):

@@ -4,18 +4,18 @@ import asyncio
 
 import pytest
 
-from sextant.addons.pipelines import pruner
-from sextant.addons.pipelines.chains.provenance import builder_id
-from sextant.addons.pipelines.cluster import ResolverNamespaces
-from sextant.addons.pipelines.git import GitError, parse_url
-from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.addons.pipelines.model.runs import definition_name
-from sextant.addons.pipelines.triggers.kinds import GITPOLLERS
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SECRETS, SERVICEACCOUNTS, ResourceType
-from sextant.foundation import yamlio
-from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant._cluster.addons.pipelines import pruner
+from sextant._cluster.addons.pipelines.chains.provenance import builder_id
+from sextant._cluster.addons.pipelines.cluster import ResolverNamespaces
+from sextant._cluster.addons.pipelines.git import GitError, parse_url
+from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.addons.pipelines.model.runs import definition_name
+from sextant._cluster.addons.pipelines.triggers.kinds import GITPOLLERS
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SECRETS, SERVICEACCOUNTS, ResourceType
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create, reaches

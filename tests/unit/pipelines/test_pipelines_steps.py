@@ -5,12 +5,12 @@ import subprocess
 
 import pytest
 
-from sextant.addons.pipelines.model.params import as_pairs
-from sextant.addons.pipelines.model.runs import RunError
-from sextant.addons.pipelines.taskrun.pod import PodBuilder
-from sextant.addons.pipelines.taskrun.progress import Progress
-from sextant.addons.pipelines.taskrun.results import SIDECAR
-from sextant.addons.pipelines.taskrun.steps import Attempt, with_action
+from sextant._cluster.addons.pipelines.model.params import as_pairs
+from sextant._cluster.addons.pipelines.model.runs import RunError
+from sextant._cluster.addons.pipelines.taskrun.pod import PodBuilder
+from sextant._cluster.addons.pipelines.taskrun.progress import Progress
+from sextant._cluster.addons.pipelines.taskrun.results import SIDECAR
+from sextant._cluster.addons.pipelines.taskrun.steps import Attempt, with_action
 
 
 def attempt(task, **spec):

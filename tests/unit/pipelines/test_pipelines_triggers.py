@@ -12,20 +12,20 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.addons.pipelines.cluster import Cluster as PipelinesCluster
-from sextant.addons.pipelines.controller import PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKRUNS
-from sextant.addons.pipelines.model.params import as_pairs, values_of
-from sextant.addons.pipelines.triggers import expressions, templates
-from sextant.addons.pipelines.triggers.event import Event, TriggerError
-from sextant.addons.pipelines.triggers.kinds import BINDINGS, EVENTLISTENERS, GITPOLLERS, TEMPLATES, TRIGGERS
-from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, EVENTS, LEASES, SECRETS, SERVICEACCOUNTS, ResourceType
-from sextant.foundation.config import ConfigError
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Headers, TransportError
+from sextant._cluster.addons.pipelines.cluster import Cluster as PipelinesCluster
+from sextant._cluster.addons.pipelines.controller import PipelinesConfig
+from sextant._cluster.addons.pipelines.model.kinds import TASKRUNS
+from sextant._cluster.addons.pipelines.model.params import as_pairs, values_of
+from sextant._cluster.addons.pipelines.triggers import expressions, templates
+from sextant._cluster.addons.pipelines.triggers.event import Event, TriggerError
+from sextant._cluster.addons.pipelines.triggers.kinds import BINDINGS, EVENTLISTENERS, GITPOLLERS, TEMPLATES, TRIGGERS
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.resources import CONFIGMAPS, EVENTS, LEASES, SECRETS, SERVICEACCOUNTS, ResourceType
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Headers, TransportError
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.ports import free_port
 from tests.support.egress import allow
 from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create
@@ -184,7 +184,7 @@ async def test_a_push_is_not_lost_when_its_sender_hangs_up(cluster, tmp_path, mo
         await until(lambda: repository.requests)
         sender.cancel()
         await asyncio.wait([sender])
-        monkeypatch.setattr("sextant.addons.pipelines.triggers.listener.MAX_PENDING", 1, raising=False)
+        monkeypatch.setattr("sextant._cluster.addons.pipelines.triggers.listener.MAX_PENDING", 1, raising=False)
         status, _ = await post(b"{}")
         repository.gate.release()
         await becomes(lambda: commits(cluster), [commit])

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from sextant.addons.pipelines.taskrun.wrapper import LIBRARY, wrapper
+from sextant._cluster.addons.pipelines.taskrun.wrapper import LIBRARY, wrapper
 
 AWKWARD = ["a b", "", 'it\'s "$(echo x)" `echo y` \\ *', "line\nü€😀\n"]
 

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from sextant.plan._gitops.argo.templates import Templates
-from sextant.plan._tools import UnavailableError
+from sextant._tools.plan.gitops.argo.templates import Templates
+from sextant._tools.plan.tools import UnavailableError
 from tests.support.gitops_sources import write_tree
 from tests.support.peers import needs_peer
 

@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from sextant.plan._gitops.argo import globs, ignored, phases, tracking
-from sextant.plan._gitops.argo.application_sets import ApplicationSets
-from sextant.plan._gitops.argo.applications import Applications
-from sextant.plan._gitops.argo.specs import FINALIZER, Ignored
-from sextant.plan._gitops.model import RenderError
-from sextant.plan._gitops.rendering import Renderer
-from sextant.plan._tools import UnavailableError
+from sextant._tools.plan.gitops.argo import globs, ignored, phases, tracking
+from sextant._tools.plan.gitops.argo.application_sets import ApplicationSets
+from sextant._tools.plan.gitops.argo.applications import Applications
+from sextant._tools.plan.gitops.argo.specs import FINALIZER, Ignored
+from sextant._tools.plan.gitops.model import RenderError
+from sextant._tools.plan.gitops.rendering import Renderer
+from sextant._tools.plan.tools import UnavailableError
 from tests.support.argo_cd import URL, annotated, application, application_set
 from tests.support.gitops_sources import chart_files, config_map, offline_sources, write_tree
 from tests.support.peers import needs_peer

@@ -5,10 +5,10 @@ import tarfile
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.plan.changes._chart_reads import Reads
-from sextant.plan.changes._chart_values import Chart, read_chart, unread_values, unrendered_values
-from sextant.plan.model import PlanError
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.chart_reads import Reads
+from sextant._tools.plan.changes.chart_values import Chart, read_chart, unread_values, unrendered_values
+from sextant._tools.plan.model import PlanError
 
 RELEASE = ObjectRef("Release", "default", "web")
 VALUES = {"providers": {"legacy": {"token": "correct-horse"}}}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.plan._gitops import _spelling, files
-from sextant.plan._gitops.model import RenderError
-from sextant.plan._tools import UnavailableError
+from sextant._tools.plan.gitops import files, spelling
+from sextant._tools.plan.gitops.model import RenderError
+from sextant._tools.plan.tools import UnavailableError
 
 
 def test_a_name_in_another_case_is_not_found(tmp_path):
@@ -27,7 +27,7 @@ def test_a_namesake_in_another_case_overwrites_nothing(tmp_path):
 
 @pytest.mark.parametrize("name", ["rbac/system:view.yaml", "aux.yaml", "NUL/a", "a./b", "a\\b"])
 def test_a_name_that_windows_would_change_is_refused(name, tmp_path, monkeypatch):
-    monkeypatch.setattr(_spelling, "_IS_WINDOWS", True)
+    monkeypatch.setattr(spelling, "_IS_WINDOWS", True)
     files.write(tmp_path, {"auxiliary/config.yaml": b""})
     with pytest.raises(UnavailableError, match="Windows cannot store"):
         files.write(tmp_path, {name: b""})

@@ -5,12 +5,12 @@ from contextlib import suppress
 
 import pytest
 
-from sextant.plan._gitops.flux.envsubst import substitute
-from sextant.plan._gitops.flux.specs import DataReference, ReleaseSpec
-from sextant.plan._gitops.flux.values import values_of
-from sextant.plan._gitops.model import RenderError
-from sextant.plan._gitops.secrets import entries_of
-from sextant.plan._gitops.sourceignore import SourceIgnore
+from sextant._tools.plan.gitops.flux.envsubst import substitute
+from sextant._tools.plan.gitops.flux.specs import DataReference, ReleaseSpec
+from sextant._tools.plan.gitops.flux.values import values_of
+from sextant._tools.plan.gitops.model import RenderError
+from sextant._tools.plan.gitops.secrets import entries_of
+from sextant._tools.plan.gitops.sourceignore import SourceIgnore
 
 
 def lookup(name, _has_default):

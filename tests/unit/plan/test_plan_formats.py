@@ -6,17 +6,17 @@ import tempfile
 import orjson
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.api.changes import FieldChange
-from sextant.apimachinery.status import bad_request
-from sextant.cli import planrun
-from sextant.cli.main import main
-from sextant.plan.changes.refusals import refusal_of
-from sextant.plan.formats import FORMATS, as_json, as_markdown, as_text, scrubbed
-from sextant.plan.model import Snapshot
-from sextant.plan.redaction import Redactor
-from sextant.plan.report import Entry, Report, Unchecked, Write
-from sextant.store.errors import LogFailedError
+from sextant._shared.kube.apimachinery.status import bad_request
+from sextant._shared.kube.kinds.changes import FieldChange
+from sextant._systems.etcd.errors import LogFailedError
+from sextant._tools.cli import planrun
+from sextant._tools.cli.main import main
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.refusals import refusal_of
+from sextant._tools.plan.formats import FORMATS, as_json, as_markdown, as_text, scrubbed
+from sextant._tools.plan.model import Snapshot
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.report import Entry, Report, Unchecked, Write
 
 
 def report_with(text, count=1):

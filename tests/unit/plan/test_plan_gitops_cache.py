@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.plan._gitops import cache
-from sextant.plan._gitops.cache import RenderingCache
+from sextant._shared.foundation.clock import SystemClock
+from sextant._tools.plan.gitops import cache
+from sextant._tools.plan.gitops.cache import RenderingCache
 
 
 def opened(folder, warn=pytest.fail):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.plan._gitops.footprint import Footprints
+from sextant._tools.plan.gitops.footprint import Footprints
 from tests.support.gitops_plans import kustomization
 from tests.support.gitops_sources import config_map, write_tree
 

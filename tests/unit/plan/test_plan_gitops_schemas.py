@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.plan._gitops.schemas import is_surely_valid
-from sextant.plan._made_secrets import made_secret
+from sextant._tools.plan.gitops.schemas import is_surely_valid
+from sextant._tools.plan.made_secrets import made_secret
 from tests.support.argo_cd import application
 from tests.support.gitops_plans import flux_object, kustomization, release
 from tests.support.plans import manifest

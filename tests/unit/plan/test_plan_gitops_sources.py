@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.plan import _tools as tools
-from sextant.plan._gitops import charts, files, repositories, versions
-from sextant.plan._gitops.downloads import Downloads
-from sextant.plan._gitops.model import RenderError
-from sextant.plan._gitops.repository import Repository
-from sextant.plan._gitops.sources import same_url
-from sextant.plan._tools import UnavailableError
+from sextant._tools.plan import tools
+from sextant._tools.plan.gitops import charts, files, repositories, versions
+from sextant._tools.plan.gitops.downloads import Downloads
+from sextant._tools.plan.gitops.model import RenderError
+from sextant._tools.plan.gitops.repository import Repository
+from sextant._tools.plan.gitops.sources import same_url
+from sextant._tools.plan.tools import UnavailableError
 from tests.support.gitops_sources import archive, chart_files, commit, git, offline_sources, web_server, write_tree
 
 VERSIONS = ["0.0.3", "0.0.4", "0.2.3", "0.3.0", "1.2.3", "v1.2.10", "1.3.0", "2.0.0-rc.2", "2.0.0-rc.10", "latest"]

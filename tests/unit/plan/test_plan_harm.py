@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.plan.consequences._harm.checks import harms
-from sextant.plan.consequences._harm.comparison import Comparison
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.plan.consequences.harm.checks import harms
+from sextant._tools.plan.consequences.harm.comparison import Comparison
 from tests.support.plans import database, deployment, manifest, service
 
 RBAC = "rbac.authorization.k8s.io/v1"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.api._flows import Flow, FlowReport, Outcome, Peer, Unrecorded
-from sextant.plan import planner
-from sextant.plan.consequences._harm import in_use
-from sextant.plan.consequences._harm.comparison import Comparison
+from sextant._shared.kube.kinds.flows import Flow, FlowReport, Outcome, Peer, Unrecorded
+from sextant._tools.plan import planner
+from sextant._tools.plan.consequences.harm import in_use
+from sextant._tools.plan.consequences.harm.comparison import Comparison
 from tests.support.plans import deployment, manifest, service
 from tests.unit.plan.test_plan_harm import state
 

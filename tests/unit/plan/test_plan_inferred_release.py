@@ -5,10 +5,10 @@ import gzip
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import CONFIGMAPS
-from sextant.plan.changes.inferred_release import inferred_records
-from sextant.plan.model import Snapshot
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.changes.inferred_release import inferred_records
+from sextant._tools.plan.model import Snapshot
 
 
 @pytest.mark.parametrize("managers", [["helm", "operator"], ["pulumi"]])

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant._diagnosis.snapshot import Snapshot
-from sextant.plan.consequences._listeners import detached_routes
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.plan.consequences.listeners import detached_routes
 from tests.support.plans import manifest
 
 

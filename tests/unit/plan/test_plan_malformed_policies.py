@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.plan._policies.expressions import Validations
-from sextant.plan._policies.kyverno.mutators import KyvernoMutator
+from sextant._tools.plan.policies.expressions import Validations
+from sextant._tools.plan.policies.kyverno.mutators import KyvernoMutator
 from tests.support.plans import manifest
 from tests.support.policies import PODS_RULE, cluster_policy, constraint, pod, template, validating_policy, verdict, web
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.plan.model import Gap
+from sextant._tools.plan.model import Gap
 from tests.support.plans import manifest
 from tests.support.policies import (
     PODS_RULE,

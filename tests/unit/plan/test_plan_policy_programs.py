@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.plan._policies import programs, sandbox
-from sextant.plan._tools import Tools
+from sextant._tools.plan.policies import programs, sandbox
+from sextant._tools.plan.tools import Tools
 from tests.support.peers import needs_peer
 from tests.support.plans import manifest
 from tests.support.policies import cluster_policy, constraint, pod, request, template, verdict, verdicts, web
@@ -82,8 +82,8 @@ AS_USER = {
 }
 RUN_SANDBOXED = """
 import asyncio, pathlib, sys
-from sextant.plan._tools import Tools
-from sextant.plan._policies import sandbox
+from sextant._tools.plan.tools import Tools
+from sextant._tools.plan.policies import sandbox
 work, program, python, argument = sys.argv[1:]
 async def needed(tools, executable):
     return {executable, *map(pathlib.Path, python.split(":"))}

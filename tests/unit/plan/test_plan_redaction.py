@@ -6,7 +6,7 @@ import gzip
 import orjson
 import pytest
 
-from sextant.plan.redaction import Redactor
+from sextant._tools.plan.redaction import Redactor
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 

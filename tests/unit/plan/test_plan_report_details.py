@@ -4,18 +4,18 @@ import json
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import CONFIGMAPS
-from sextant.plan import snapshot_file
-from sextant.plan.changes._chart_values import Chart
-from sextant.plan.changes._helm_failures import foreign_objects, place_of_error
-from sextant.plan.consequences import restarts, uncopied
-from sextant.plan.consequences.analysis import analyze
-from sextant.plan.consequences.transition import Transition, Update
-from sextant.plan.formats import as_json, as_text, conceal, scrubbed
-from sextant.plan.model import Applied, Snapshot
-from sextant.plan.redaction import Redactor
-from sextant.plan.report import Entry, Report, Unchecked
+from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan import snapshot_file
+from sextant._tools.plan.changes.chart_values import Chart
+from sextant._tools.plan.changes.helm_failures import foreign_objects, place_of_error
+from sextant._tools.plan.consequences import restarts, uncopied
+from sextant._tools.plan.consequences.analysis import analyze
+from sextant._tools.plan.consequences.transition import Transition, Update
+from sextant._tools.plan.formats import as_json, as_text, conceal, scrubbed
+from sextant._tools.plan.model import Applied, Snapshot
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.report import Entry, Report, Unchecked
 from tests.support.plans import database, definition, manifest
 from tests.unit.plan.test_plan_unchecked_and_fields import placed, settings, transition, web
 

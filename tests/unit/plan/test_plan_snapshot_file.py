@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from sextant.foundation._platform.files import is_private
-from sextant.plan import snapshot_file
-from sextant.plan.model import PlanError
-from sextant.plan.snapshot_file import load, save
+from sextant._shared.foundation.platform.files import is_private
+from sextant._tools.plan import snapshot_file
+from sextant._tools.plan.model import PlanError
+from sextant._tools.plan.snapshot_file import load, save
 
 pytestmark = pytest.mark.slow
 

@@ -5,18 +5,18 @@ from unittest import mock
 
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import CRONJOBS, INGRESSES, NAMESPACES, SERVICES
-from sextant.plan import _fields
-from sextant.plan._caveats import SkippedCheck, extended
-from sextant.plan.consequences._unchecked import tied_to_change
-from sextant.plan.consequences.analysis import analyze
-from sextant.plan.consequences.restarts import changed_fields
-from sextant.plan.consequences.transition import Transition, Update
-from sextant.plan.formats import as_json, as_text, scrubbed
-from sextant.plan.model import Applied, Gap, Snapshot
-from sextant.plan.redaction import Redactor
-from sextant.plan.report import Unchecked
+from sextant._shared.kube.client.resources import CRONJOBS, INGRESSES, NAMESPACES, SERVICES
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan import fields
+from sextant._tools.plan.caveats import SkippedCheck, extended
+from sextant._tools.plan.consequences.analysis import analyze
+from sextant._tools.plan.consequences.restarts import changed_fields
+from sextant._tools.plan.consequences.transition import Transition, Update
+from sextant._tools.plan.consequences.unchecked import tied_to_change
+from sextant._tools.plan.formats import as_json, as_text, scrubbed
+from sextant._tools.plan.model import Applied, Gap, Snapshot
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.report import Unchecked
 from tests.support.plans import deployment, manifest, service
 
 
@@ -236,7 +236,7 @@ def keyed_by(*keys):
 )
 def test_a_created_object_shows_no_secret_in_a_path_or_a_login(spec, schema):
     obj = manifest("db.test/v1", "Database", "main", spec=spec)
-    write = _fields.changed(ObjectRef.of(obj), None, obj, str, {"properties": {"spec": {"properties": schema}}})
+    write = fields.changed(ObjectRef.of(obj), None, obj, str, {"properties": {"spec": {"properties": schema}}})
     assert write.fields
     assert "hunter2" not in str(write)
 

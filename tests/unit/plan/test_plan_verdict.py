@@ -3,14 +3,14 @@
 import orjson
 import pytest
 
-from sextant._diagnosis.findings import ObjectRef
-from sextant.cli import planrun
-from sextant.cli.main import main
-from sextant.plan._verdict import identify
-from sextant.plan.formats import FORMATS, as_markdown, as_text, scrubbed
-from sextant.plan.model import Snapshot
-from sextant.plan.redaction import Redactor
-from sextant.plan.report import Entry, Report, Restart, Unchecked, Write
+from sextant._tools.cli import planrun
+from sextant._tools.cli.main import main
+from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.formats import FORMATS, as_markdown, as_text, scrubbed
+from sextant._tools.plan.model import Snapshot
+from sextant._tools.plan.redaction import Redactor
+from sextant._tools.plan.report import Entry, Report, Restart, Unchecked, Write
+from sextant._tools.plan.verdict import identify
 
 WEB = ObjectRef("Deployment", "shop", "web", "apps")
 PROBLEM = Entry("refused", WEB, "refused (validation)", ("spec.replicas: must not be negative",))

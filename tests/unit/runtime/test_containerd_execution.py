@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.foundation.cgroups import CgroupTree
-from sextant.runtime._containerd.execution.bundles import Bundles
-from sextant.runtime._containerd.execution.metrics import metrics_of
-from sextant.runtime._containerd.mounting import mount_all
-from sextant.runtime._containerd.protocol import CGROUPS
-from sextant.runtime._containerd.restart import wants_restart
-from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.errors import FailedPreconditionError, InvalidArgumentError
+from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._systems.containers.runtime.config import RuntimeConfig
+from sextant._systems.containers.runtime.containerd.execution.bundles import Bundles
+from sextant._systems.containers.runtime.containerd.execution.metrics import metrics_of
+from sextant._systems.containers.runtime.containerd.mounting import mount_all
+from sextant._systems.containers.runtime.containerd.protocol import CGROUPS
+from sextant._systems.containers.runtime.containerd.restart import wants_restart
+from sextant._systems.containers.runtime.errors import FailedPreconditionError, InvalidArgumentError
 
 
 def measured(root, files):

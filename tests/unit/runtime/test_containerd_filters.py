@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from sextant.foundation.go.quoting import quote
-from sextant.runtime._containerd.filters import matcher
-from sextant.runtime.errors import InvalidArgumentError
+from sextant._shared.foundation.formats.go.quoting import quote
+from sextant._systems.containers.runtime.containerd.filters import matcher
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
 
 IMAGE = {"name": "a.io/b:1", "labels": {"x.io/tier": "web", "a.b": "c"}, "target": {"mediaType": "m"}}
 

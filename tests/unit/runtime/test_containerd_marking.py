@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.runtime._containerd.collector import _mark
-from sextant.runtime._containerd.storage import GC, Resource
+from sextant._systems.containers.runtime.containerd.collector import _mark
+from sextant._systems.containers.runtime.containerd.storage import GC, Resource
 
 NOW = 2e9
 BLOB = Resource("content", "blob")

@@ -9,22 +9,29 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.content import ContentStore
-from sextant.images.oci.layout import FileEntry, write_layer
-from sextant.images.oci.manifest import OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of, write_manifest
-from sextant.images.oci.platform import host_platform
-from sextant.runtime._containerd.collector import Collector
-from sextant.runtime._containerd.cri_images import CRIImages
-from sextant.runtime._containerd.protocol import Call
-from sextant.runtime._containerd.records import Records
-from sextant.runtime._containerd.snapshots import Snapshots
-from sextant.runtime._containerd.storage import Storage
-from sextant.runtime.image import snapshots
-from sextant.runtime.image.archive import import_index
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.system.records import RecordStore
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.oci.layout import FileEntry, write_layer
+from sextant._shared.images.oci.manifest import (
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    digest_of,
+    write_manifest,
+)
+from sextant._shared.images.oci.platform import host_platform
+from sextant._systems.containers.runtime.containerd.collector import Collector
+from sextant._systems.containers.runtime.containerd.cri_images import CRIImages
+from sextant._systems.containers.runtime.containerd.protocol import Call
+from sextant._systems.containers.runtime.containerd.records import Records
+from sextant._systems.containers.runtime.containerd.snapshots import Snapshots
+from sextant._systems.containers.runtime.containerd.storage import Storage
+from sextant._systems.containers.runtime.image import snapshots
+from sextant._systems.containers.runtime.image.archive import import_index
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.system.records import RecordStore
 
 LAYER = write_layer({"file": FileEntry(b"content")})
 DIGEST = digest_of(LAYER)

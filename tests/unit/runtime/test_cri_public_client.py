@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from sextant.cri.api import IMAGES, RUNTIME, SCHEMA
-from sextant.cri.client import RuntimeClient
-from sextant.foundation.lifecycle import running
-from sextant.wire.grpc import GrpcError, GrpcServer, Services, Status
-from sextant.wire.grpc.stubs import serve_stream, serve_unary
-from sextant.wire.http.accept import UnixListener
+from sextant._shared.cri.api import IMAGES, RUNTIME, SCHEMA
+from sextant._shared.cri.client import RuntimeClient
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc import GrpcError, GrpcServer, Services, Status
+from sextant._shared.wire.grpc.stubs import serve_stream, serve_unary
+from sextant._shared.wire.http.accept import UnixListener
 
 
 async def test_methods_of_both_services_are_found_by_name(tmp_path_factory):

@@ -7,11 +7,11 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.images.content import ContentStore
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.platform import host_platform
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.image.archive import import_archive
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.platform import host_platform
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.image.archive import import_archive
 
 NAME = "docker.io/library/app:1"
 

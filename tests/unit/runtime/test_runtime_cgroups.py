@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits, detect_version, shares_to_weight
+from sextant._shared.foundation.linux.cgroups import UNLIMITED, CgroupTree, Limits, detect_version, shares_to_weight
 
 
 @pytest.fixture

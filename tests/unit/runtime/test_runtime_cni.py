@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from sextant.runtime.net.cni import CNINetwork
+from sextant._systems.containers.runtime.net.cni import CNINetwork
 
 RESULT = {
     "interfaces": [{"name": "net1"}, {"name": "eth0"}],

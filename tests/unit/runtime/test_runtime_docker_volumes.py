@@ -5,9 +5,9 @@ import stat
 
 import pytest
 
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.pods.volume_fill import fill_volume, mounts_to_fill
-from sextant.runtime.spec.shared_folders import FOREIGN_IDS, id_map
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.pods.volume_fill import fill_volume, mounts_to_fill
+from sextant._systems.containers.runtime.spec.shared_folders import FOREIGN_IDS, id_map
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.runtime.errors import DeadlineExceededError
-from sextant.runtime.pods.execs import Exec, ExecService
-from sextant.runtime.streaming import server
-from sextant.runtime.system.descriptors import Descriptor
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._systems.containers.runtime.errors import DeadlineExceededError
+from sextant._systems.containers.runtime.pods.execs import Exec, ExecService
+from sextant._systems.containers.runtime.streaming import server
+from sextant._systems.containers.runtime.system.descriptors import Descriptor
 from tests.support.waits import delivered, until
 
 

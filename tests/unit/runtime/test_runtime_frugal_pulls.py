@@ -9,32 +9,32 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant._docker.images import registries
-from sextant.cluster import images as cluster_images
-from sextant.cri import _pulls
-from sextant.cri._pulls import pull_image
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.images import local
-from sextant.images._blob_cache import CachedContentStore
-from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
-from sextant.images.oci import platform
-from sextant.images.oci.manifest import digest_of
-from sextant.images.oci.platform import Platform, host_platform
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.access import user_access
-from sextant.images.remote.auth import Credentials
-from sextant.node.cri import CRIClient, CRIError
-from sextant.runtime.cri.image_service import ImageService
-from sextant.runtime.image import sharing
-from sextant.runtime.image.archive import import_archive
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.system.records import RecordStore
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._cluster import images as cluster_images
+from sextant._shared.cri import pulls
+from sextant._shared.cri.pulls import pull_image
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images import local
+from sextant._shared.images.blob_cache import CachedContentStore
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
+from sextant._shared.images.oci import platform
+from sextant._shared.images.oci.manifest import digest_of
+from sextant._shared.images.oci.platform import Platform, host_platform
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.access import user_access
+from sextant._shared.images.remote.auth import Credentials
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.containers.docker.images import registries
+from sextant._systems.containers.runtime.cri.image_service import ImageService
+from sextant._systems.containers.runtime.image import sharing
+from sextant._systems.containers.runtime.image.archive import import_archive
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.system.records import RecordStore
+from sextant._systems.kubernetes.node.cri import CRIClient, CRIError
 from tests.support.counting_hub import CountingHub
 from tests.support.registry_mocks import NotingClock, basic, docker_config
 
@@ -189,8 +189,8 @@ async def test_a_caller_waits_for_a_pull_as_long_as_it_makes_progress(runtime, p
 async def test_a_frozen_runtime_ends_the_pulls_of_the_node_and_of_commands(monkeypatch):
     transport = AsyncMock(request=lambda *_, **__: asyncio.Event().wait())
     monkeypatch.setattr(cluster_images, "HttpClient", lambda _: transport)
-    monkeypatch.setattr(_pulls, "POLL_SECONDS", 0)
-    monkeypatch.setattr(_pulls, "ANSWER_SECONDS", 0)
+    monkeypatch.setattr(pulls, "POLL_SECONDS", 0)
+    monkeypatch.setattr(pulls, "ANSWER_SECONDS", 0)
     for pull in (CRIClient(transport).pull("app"), cluster_images.NodeImageStore(Mock()).pull("app", Credentials())):
         with pytest.raises(CRIError, match="has not answered"):
             await pull

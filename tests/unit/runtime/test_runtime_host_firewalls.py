@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.netns import open_socket
-from sextant.node.net._own_ports import own_ports_chain
-from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
-from sextant.runtime.net.hostfirewall import accept_unmarked
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant._systems.containers.runtime.net.hostfirewall import accept_unmarked
+from sextant._systems.kubernetes.node.net.own_ports import own_ports_chain
 from tests.support.hosts import caller_seen, listening, mock_program, needs_own_host, new_netns, on_own_host, sh, uplink
 from tests.support.peers import needs_peer
 
@@ -125,7 +125,10 @@ async def test_a_refusal_of_firewalld_is_logged_once(tmp_path, monkeypatch, capl
 @pytest.mark.parametrize("refusal", ["-P $chain DROP", "-A $chain -j REJECT"], ids=["as ufw", "as cloud images"])
 @on_own_host
 async def test_iptables_accepts_the_bridge(tmp_path, monkeypatch, iptables, refusal):
-    monkeypatch.setattr("sextant.runtime.net.hostfirewall.LEGACY_TABLES", Path("/proc/thread-self/net/ip_tables_names"))
+    monkeypatch.setattr(
+        "sextant._systems.containers.runtime.net.hostfirewall.LEGACY_TABLES",
+        Path("/proc/thread-self/net/ip_tables_names"),
+    )
     start = (
         f"{iptables} -F; for chain in INPUT FORWARD; do {iptables} -A $chain {ESTABLISHED}; {iptables} {refusal}; done"
     )

@@ -8,10 +8,17 @@ import threading
 
 import pytest
 
-from sextant.runtime._keep_id import ids, trees
-from sextant.runtime._keep_id.ids import ROOT, Exchange, KeptUser
-from sextant.runtime.errors import FailedPreconditionError
-from sextant.runtime.pods._kept_user_choice import FolderUser, Share, Shares, choose, folder_to_reclaim, mark_folders
+from sextant._systems.containers.runtime.errors import FailedPreconditionError
+from sextant._systems.containers.runtime.keep_id import ids, trees
+from sextant._systems.containers.runtime.keep_id.ids import ROOT, Exchange, KeptUser
+from sextant._systems.containers.runtime.pods.kept_user_choice import (
+    FolderUser,
+    Share,
+    Shares,
+    choose,
+    folder_to_reclaim,
+    mark_folders,
+)
 
 LAST = 65536
 APP = KeptUser(1000, 100)
@@ -95,7 +102,7 @@ def test_a_user_is_not_kept_if_it_would_lose_its_files(tmp_path):
 
 @needs_root
 def test_a_users_files_are_found_in_a_crowded_project(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.runtime.pods._owners._MAX_FILES", 2)
+    monkeypatch.setattr("sextant._systems.containers.runtime.pods.owners._MAX_FILES", 2)
     project = owned(tmp_path / "project", 0)
     (project / "storage/logs").mkdir(parents=True)
     owned(project / "storage/logs/today", 1000)

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli.commands.doctor import look
-from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant._tools.cli.commands.doctor import look
 from tests.support.hosts import (
     caller_seen,
     listening,

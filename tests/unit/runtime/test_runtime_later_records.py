@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from sextant.foundation._records import from_record
-from sextant.runtime.image.snapshots import Snapshot, read_snapshots
-from sextant.runtime.image.store import Image
-from sextant.runtime.pods.state import Container, Sandbox, State
+from sextant._shared.foundation.records import from_record
+from sextant._systems.containers.runtime.image.snapshots import Snapshot, read_snapshots
+from sextant._systems.containers.runtime.image.store import Image
+from sextant._systems.containers.runtime.pods.state import Container, Sandbox, State
 
 
 def write(path, **record):

@@ -20,14 +20,14 @@ import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.cluster.rootless.support import can_make_namespaces
-from sextant.runtime.errors import ImageError
-from sextant.runtime.unpack import inroot
-from sextant.runtime.unpack.layer import OPAQUE_XATTR, LayerApplier, UnpackLimits
-from sextant.runtime.unpack.merge import adopt_directories, merge_layers
-from sextant.runtime.unpack.stream import decompress
-from sextant.runtime.unpack.tar import ByteSource, TarReader
-from sextant.runtime.unpack.worker import unpack_layer
+from sextant._cluster.rootless.support import can_make_namespaces
+from sextant._systems.containers.runtime.errors import ImageError
+from sextant._systems.containers.runtime.unpack import inroot
+from sextant._systems.containers.runtime.unpack.layer import OPAQUE_XATTR, LayerApplier, UnpackLimits
+from sextant._systems.containers.runtime.unpack.merge import adopt_directories, merge_layers
+from sextant._systems.containers.runtime.unpack.stream import decompress
+from sextant._systems.containers.runtime.unpack.tar import ByteSource, TarReader
+from sextant._systems.containers.runtime.unpack.worker import unpack_layer
 
 pytestmark = pytest.mark.root
 
@@ -444,7 +444,14 @@ def unpack_without_root(tmp_path: Path, data: bytes) -> dict[str, Any]:
     (tmp_path / "target").mkdir()
     diff_id = f"sha256:{hashlib.sha256(data).hexdigest()}"
     request = {"blob": str(tmp_path / "blob"), "target": str(tmp_path / "target"), "diffID": diff_id}
-    worker = ["unshare", "--user", "--map-root-user", sys.executable, "-m", "sextant.runtime.unpack.worker"]
+    worker = [
+        "unshare",
+        "--user",
+        "--map-root-user",
+        sys.executable,
+        "-m",
+        "sextant._systems.containers.runtime.unpack.worker",
+    ]
     done = subprocess.run(worker, input=json.dumps(request).encode(), capture_output=True, check=True)
     result: dict[str, Any] = json.loads(done.stdout)
     return result

@@ -15,12 +15,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.runtime.monitor._crun import _KEYCTL_CALLS
-from sextant.runtime.monitor.client import STDIN_BUFFER_BYTES, Client
-from sextant.runtime.monitor.container import Container
-from sextant.runtime.monitor.loop import STDIN, Monitor
-from sextant.runtime.monitor.namespaces import LIBC
-from sextant.runtime.net.ipam import AddressPool
+from sextant._systems.containers.runtime.monitor.client import STDIN_BUFFER_BYTES, Client
+from sextant._systems.containers.runtime.monitor.container import Container
+from sextant._systems.containers.runtime.monitor.crun import _KEYCTL_CALLS
+from sextant._systems.containers.runtime.monitor.loop import STDIN, Monitor
+from sextant._systems.containers.runtime.monitor.namespaces import LIBC
+from sextant._systems.containers.runtime.net.ipam import AddressPool
 
 Connected = tuple[Monitor, Client, socket.socket]
 
@@ -83,7 +83,7 @@ def test_a_command_that_cannot_be_spawned_leaks_no_descriptor(connected: Connect
 def test_a_reused_pid_does_not_get_the_status_of_an_orphan(connected: Connected, monkeypatch) -> None:
     monitor, client, far = connected
     monitor.unclaimed[4242] = 1 << 8
-    monkeypatch.setattr("sextant.runtime.monitor.loop.spawn", lambda *_: 4242)
+    monkeypatch.setattr("sextant._systems.containers.runtime.monitor.loop.spawn", lambda *_: 4242)
     monitor.op_exec(client, {"id": "probe", "argv": ["runc"]})
     assert (list(monitor.children), monitor.unclaimed) == ([4242], {})
     with pytest.raises(BlockingIOError):

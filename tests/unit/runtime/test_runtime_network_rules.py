@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.net.bridge import BridgeConfig, BridgeNetwork
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.oci.manifest import (
+from sextant._shared.images.oci.manifest import (
     OCI_INDEX,
     OCI_MANIFEST,
     Descriptor,
@@ -16,9 +16,9 @@ from sextant.images.oci.manifest import (
     parse_config,
     parse_manifest,
 )
-from sextant.images.oci.platform import Platform, check_config, select
-from sextant.images.oci.reference import parse_reference
-from sextant.runtime.errors import ImageError, InvalidArgumentError
+from sextant._shared.images.oci.platform import Platform, check_config, select
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._systems.containers.runtime.errors import ImageError, InvalidArgumentError
 
 DIGEST = "sha256:" + "a" * 64
 OTHER = "sha256:" + "b" * 64

@@ -4,11 +4,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.runtime import probe
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.plugins.builtin import _chosen_snapshotter
-from sextant.runtime.spec import apparmor
-from sextant.runtime.spec.oci_spec import HostLimits, build_spec
+from sextant._systems.containers.runtime import probe
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.plugins.builtin import _chosen_snapshotter
+from sextant._systems.containers.runtime.spec import apparmor
+from sextant._systems.containers.runtime.spec.oci_spec import HostLimits, build_spec
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from tests.support.clusters import needs_node
 
 pytestmark = [pytest.mark.slow, *needs_node]
 
-ASK = """from sextant.runtime.spec.mounts import requested_mount
+ASK = """from sextant._systems.containers.runtime.spec.mounts import requested_mount
 print(requested_mount({"hostPath": "/proc", "containerPath": "/v", "propagation": "PROPAGATION_BIDIRECTIONAL"})["options"])"""  # noqa: E501
 
 

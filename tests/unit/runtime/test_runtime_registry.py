@@ -13,28 +13,33 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.images.content import ContentStore
-from sextant.images.errors import VerificationError
-from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
-from sextant.images.oci.platform import host_platform
-from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.auth import parse_challenges
-from sextant.images.remote.hosts import hosts_of
-from sextant.images.remote.repository import Repository
-from sextant.images.remote.resolver import Credentials, Registry, is_loopback
-from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.image.verification import BindirVerifier, Verifiers
-from sextant.runtime.system.records import RecordStore
-from sextant.testing.runtime_conformance import check_verifier
-from sextant.wire.http.messages import Reply, Request, Response
-from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import proxy_for
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.errors import VerificationError
+from sextant._shared.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.oci.reference import parse_reference
+from sextant._shared.images.remote.auth import parse_challenges
+from sextant._shared.images.remote.hosts import hosts_of
+from sextant._shared.images.remote.repository import Repository
+from sextant._shared.images.remote.resolver import Credentials, Registry, is_loopback
+from sextant._shared.wire.http.messages import Reply, Request, Response
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.http.proxies import proxy_for
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.containers.runtime.errors import (
+    ImageError,
+    NotFoundError,
+    PermissionDeniedError,
+    UnavailableError,
+)
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.image.verification import BindirVerifier, Verifiers
+from sextant._systems.containers.runtime.system.records import RecordStore
+from sextant._tools.testkit.runtime_conformance import check_verifier
 from tests.support.waits import delivered
 
 LAYER = b"layer " * 100_000

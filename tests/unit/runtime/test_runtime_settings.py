@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.foundation import logs
-from sextant.foundation.registry import Registry
-from sextant.runtime.config import HandlerConfig
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.plugins.builtin import loaders
-from sextant.runtime.program import containerd
-from sextant.runtime.spec import apparmor, cdi
-from sextant.runtime.unpack.stream import decompress
+from sextant._shared.foundation import logs
+from sextant._shared.foundation.registry import Registry
+from sextant._systems.containers.runtime.config import HandlerConfig
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.plugins.builtin import loaders
+from sextant._systems.containers.runtime.program import containerd
+from sextant._systems.containers.runtime.spec import apparmor, cdi
+from sextant._systems.containers.runtime.unpack.stream import decompress
 from tests.support.peers import PEERS
 
 CONFIG = """

@@ -9,22 +9,22 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cri.server import cri_server
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.foundation.trees import remove_tree
-from sextant.images.content import ContentStore
-from sextant.images.oci.layout import FileEntry, write_archive, write_layer
-from sextant.images.oci.platform import host_platform
-from sextant.runtime.config import ImageSharing
-from sextant.runtime.cri.endpoint import Endpoint
-from sextant.runtime.cri.image_service import BorrowedImageService, ImageService
-from sextant.runtime.errors import CRIError, FailedPreconditionError, UnavailableError
-from sextant.runtime.image.sharing import BorrowedImageStore, LentImageStore
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.transfer import Transfer
-from sextant.runtime.pods.state import Container, State
-from sextant.runtime.system.records import RecordStore
+from sextant._shared.cri.server import cri_server
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant._shared.images.oci.platform import host_platform
+from sextant._systems.containers.runtime.config import ImageSharing
+from sextant._systems.containers.runtime.cri.endpoint import Endpoint
+from sextant._systems.containers.runtime.cri.image_service import BorrowedImageService, ImageService
+from sextant._systems.containers.runtime.errors import CRIError, FailedPreconditionError, UnavailableError
+from sextant._systems.containers.runtime.image.sharing import BorrowedImageStore, LentImageStore
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.image.transfer import Transfer
+from sextant._systems.containers.runtime.pods.state import Container, State
+from sextant._systems.containers.runtime.system.records import RecordStore
 from tests.support.registry_mocks import mock_registry
 
 pytestmark = pytest.mark.slow
@@ -113,7 +113,7 @@ async def test_calls_are_answered_while_a_removed_images_layers_are_deleted(tmp_
             remove_tree(directory)
 
         await owner.images.unpack(owner.images.get(NAME))
-        monkeypatch.setattr("sextant.runtime.image.store.remove_tree", remove_slowly)
+        monkeypatch.setattr("sextant._systems.containers.runtime.image.store.remove_tree", remove_slowly)
         await owner.cri.RemoveImage(NAMED)
         assert [listing["images"] for listing in listings] == [[], []]
         assert list(owner.snapshotter.directory.iterdir()) == []

@@ -6,14 +6,20 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from sextant._compose.labels import WORKLOAD
-from sextant.api._project_names import ONE_OFF_LABEL, PROJECT_LABEL
-from sextant.cri.annotations import NEEDS_HOOKS
-from sextant.foundation.mountinfo import parse_mounts
-from sextant.runtime.errors import FailedPreconditionError
-from sextant.runtime.pods import _single_owner
-from sextant.runtime.pods._single_owner import HELD_PLACES, SERVICE_COPY, ServiceCopy, are_rivals, claim_places
-from sextant.runtime.pods.state import EXITED, READY, Container, Sandbox, State
+from sextant._shared.cri.annotations import NEEDS_HOOKS
+from sextant._shared.foundation.files.mountinfo import parse_mounts
+from sextant._shared.kube.kinds.project_names import ONE_OFF_LABEL, PROJECT_LABEL
+from sextant._systems.containers.runtime.errors import FailedPreconditionError
+from sextant._systems.containers.runtime.pods import single_owner
+from sextant._systems.containers.runtime.pods.single_owner import (
+    HELD_PLACES,
+    SERVICE_COPY,
+    ServiceCopy,
+    are_rivals,
+    claim_places,
+)
+from sextant._systems.containers.runtime.pods.state import EXITED, READY, Container, Sandbox, State
+from sextant._tools.compose.labels import WORKLOAD
 
 
 def copy(project="shop", home="dev-shop/shop", number=1, service="db", folder=""):
@@ -98,5 +104,5 @@ async def test_the_files_that_the_runtime_gives_each_pod_are_not_its_data(create
     ((device, data),) = unrelated.config[HELD_PLACES]
     hosts = Path(data).with_name("home") / "sextant/hosts"
     table = f"1 0 {device} {data} /data rw - ext4 disk rw\n2 0 {device} {hosts} /etc/hosts rw - ext4 disk rw\n"
-    monkeypatch.setattr(_single_owner, "parse_mounts", lambda _: parse_mounts(table))
+    monkeypatch.setattr(single_owner, "parse_mounts", lambda _: parse_mounts(table))
     assert (await create(OURS, "home")).config[HELD_PLACES]

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.pods.containers import stop_signal_number
-from sextant.runtime.spec import capabilities, mounts
-from sextant.runtime.spec.mounts import PodFiles
-from sextant.runtime.spec.oci_spec import HostLimits, SpecInput, build_spec, command, oci_resources
-from sextant.runtime.spec.users import User, resolve_user
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.pods.containers import stop_signal_number
+from sextant._systems.containers.runtime.spec import capabilities, mounts
+from sextant._systems.containers.runtime.spec.mounts import PodFiles
+from sextant._systems.containers.runtime.spec.oci_spec import HostLimits, SpecInput, build_spec, command, oci_resources
+from sextant._systems.containers.runtime.spec.users import User, resolve_user
 
 ALL = frozenset(capabilities.ALL)
 PINS = {"net": "/pins/net", "ipc": "/pins/ipc", "uts": "/pins/uts"}

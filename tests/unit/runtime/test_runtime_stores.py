@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.images.content import ContentStore
-from sextant.images.oci.manifest import digest_of
-from sextant.runtime.errors import ImageError, NotFoundError, UnavailableError
-from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.monitor.log import STDERR, STDOUT, Log
-from sextant.runtime.net.ipam import AddressPool
-from sextant.runtime.streaming.server import exit_status
-from sextant.runtime.system.records import RecordStore
+from sextant._shared.images.content import ContentStore
+from sextant._shared.images.oci.manifest import digest_of
+from sextant._systems.containers.runtime.errors import ImageError, NotFoundError, UnavailableError
+from sextant._systems.containers.runtime.image.snapshots import Snapshotter
+from sextant._systems.containers.runtime.monitor.log import STDERR, STDOUT, Log
+from sextant._systems.containers.runtime.net.ipam import AddressPool
+from sextant._systems.containers.runtime.streaming.server import exit_status
+from sextant._systems.containers.runtime.system.records import RecordStore
 
 LOSS = b"sextant: warning: %s lost, as the node could not write the log file: No space left on device\n"
 
@@ -180,7 +180,9 @@ def test_a_snapshotter_deletes_only_what_it_created(tmp_path: Path, caplog: pyte
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("{}")
     (tmp_path / "4").symlink_to(tmp_path / "new-york")
-    with mock.patch("sextant.runtime.image.snapshots.unmount"):  # which needs root even where nothing is mounted
+    with mock.patch(
+        "sextant._systems.containers.runtime.image.snapshots.unmount"
+    ):  # which needs root even where nothing is mounted
         snapshots = Snapshotter(tmp_path, use_overlay=True)
     assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == set(foreign)
     assert f"{tmp_path / 'photos'} is no snapshot" in caplog.text

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.tasks.wasm import WasmHandler
+from sextant._systems.containers.runtime.errors import InvalidArgumentError
+from sextant._systems.containers.runtime.tasks.wasm import WasmHandler
 
 
 def destinations(tmp_path, volume, place, log=""):

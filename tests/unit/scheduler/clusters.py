@@ -4,14 +4,14 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from sextant.client.resources import PODS, PRIORITYCLASSES
-from sextant.client.rest import RestClient
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.jsonio import JSONObject
-from sextant.scheduler.config.file import parse_configuration
-from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.scheduling.documents import node_document, pod_document, register_node
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.resources import PODS, PRIORITYCLASSES
+from sextant._shared.kube.client.rest import RestClient
+from sextant._systems.kubernetes.scheduler.config.file import parse_configuration
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from sextant._tools.testkit.scheduling.documents import node_document, pod_document, register_node
 
 OPTIONS = ClusterOptions(controllers=("serviceaccount-controller",))
 pod = pod_document

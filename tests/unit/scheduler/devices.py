@@ -3,8 +3,8 @@
 import random
 from dataclasses import dataclass
 
-from sextant.foundation.jsonio import JSONObject
-from sextant.testing.scheduling.documents import node_document, pod_document
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._tools.testkit.scheduling.documents import node_document, pod_document
 
 DRIVER = "gpu.example.com"
 

@@ -3,8 +3,8 @@
 import random
 from typing import Any
 
-from sextant.scheduler.plugins.topology_spread import HOSTNAME, ZONE
-from sextant.scheduler.selectors import PREFERRED, REQUIRED
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import HOSTNAME, ZONE
+from sextant._systems.kubernetes.scheduler.selectors import PREFERRED, REQUIRED
 
 KEYS = (HOSTNAME, ZONE, "rack")
 NAMESPACES = {"blue": {"team": "a"}, "red": {"team": "b"}, "grey": {}}

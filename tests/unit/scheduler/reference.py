@@ -7,7 +7,7 @@ import itertools
 import math
 from typing import Any
 
-from sextant.apimachinery.quantity import Quantity
+from sextant._shared.kube.apimachinery.quantity import Quantity
 
 Doc = dict[str, Any]
 HOSTNAME = "kubernetes.io/hostname"

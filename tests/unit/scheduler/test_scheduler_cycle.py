@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.scheduler.columns import Columns
-from sextant.scheduler.cycle import Decision, schedule
-from sextant.scheduler.plugins import default_filters, default_scores
-from sextant.scheduler.plugins.balanced_allocation import BalancedAllocation
-from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from sextant.scheduler.podinfo import PodInfo, pod_requests
+from sextant._systems.kubernetes.scheduler.columns import Columns
+from sextant._systems.kubernetes.scheduler.cycle import Decision, schedule
+from sextant._systems.kubernetes.scheduler.plugins import default_filters, default_scores
+from sextant._systems.kubernetes.scheduler.plugins.balanced_allocation import BalancedAllocation
+from sextant._systems.kubernetes.scheduler.plugins.node_resources_fit import NodeResourcesFit
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo, pod_requests
 
 
 def node(name: str, cpu: str = "4", memory: str = "8Gi", pods: str = "110", **spec: Any) -> dict[str, Any]:

@@ -3,9 +3,9 @@
 import itertools
 import random
 
-from sextant.api._device_selectors import compile_selector, selector_variables
-from sextant.scheduler._devices.offers import MAX_STEPS, MAX_STEPS_OF_ALL_NODES, MIN_STEPS, Solver
-from sextant.scheduler._devices.search import Option, Problem, Request, Search, members
+from sextant._shared.kube.kinds.device_selectors import compile_selector, selector_variables
+from sextant._systems.kubernetes.scheduler.devices.offers import MAX_STEPS, MAX_STEPS_OF_ALL_NODES, MIN_STEPS, Solver
+from sextant._systems.kubernetes.scheduler.devices.search import Option, Problem, Request, Search, members
 from tests.support.effort import scaled
 
 DEVICES = 5
@@ -70,7 +70,7 @@ def test_like_devices_are_tried_once():
 
 
 def test_a_search_that_explodes_ends_at_the_limit(monkeypatch):
-    monkeypatch.setattr("sextant.scheduler._devices.offers.MAX_STEPS", 2 * MIN_STEPS)
+    monkeypatch.setattr("sextant._systems.kubernetes.scheduler.devices.offers.MAX_STEPS", 2 * MIN_STEPS)
     outcome = Solver().solve(one_request_too_many(lambda number: (1 << 24) - 1 & ~(1 << number)))
     assert not outcome.picks
     assert f"ended at its limit of {2 * MIN_STEPS} steps a node or {MAX_STEPS_OF_ALL_NODES} in all" in outcome.reason

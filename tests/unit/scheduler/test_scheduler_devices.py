@@ -5,9 +5,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from sextant.api._device_claims import PROTECTION_FINALIZER
-from sextant.apimachinery import status
-from sextant.client.resources import (
+from sextant._shared.kube.apimachinery import status
+from sextant._shared.kube.client.resources import (
     DEVICECLASSES,
     DEVICETAINTRULES,
     EVENTS,
@@ -18,15 +17,16 @@ from sextant.client.resources import (
     RESOURCECLAIMTEMPLATES,
     RESOURCESLICES,
 )
-from sextant.client.rest import RestClient
-from sextant.scheduler._devices.manager import DeviceManager
-from sextant.scheduler.explain.cluster_snapshot import take_snapshot
-from sextant.scheduler.explain.verdicts import explain
-from sextant.scheduler.explain.whatif import add_nodes, apply
-from sextant.scheduler.live import _claim_writer
-from sextant.scheduler.live.api_writer import ApiWriter
-from sextant.scheduler.plugins.topology_spread import HOSTNAME
-from sextant.wire.http.messages import TransportError
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.kinds.device_claims import PROTECTION_FINALIZER
+from sextant._shared.wire.http.messages import TransportError
+from sextant._systems.kubernetes.scheduler.devices.manager import DeviceManager
+from sextant._systems.kubernetes.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant._systems.kubernetes.scheduler.explain.verdicts import explain
+from sextant._systems.kubernetes.scheduler.explain.whatif import add_nodes, apply
+from sextant._systems.kubernetes.scheduler.live import claim_writer
+from sextant._systems.kubernetes.scheduler.live.api_writer import ApiWriter
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import HOSTNAME
 from tests.support.waits import becomes
 from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, told, until
 from tests.unit.scheduler.devices import (
@@ -179,7 +179,7 @@ def refuse_bindings(monkeypatch, nodes):
 
 
 async def test_a_deallocation_that_timed_out_cannot_take_effect_under_a_bound_pod(monkeypatch):
-    update_status, reserve = RestClient.update_status, _claim_writer.ClaimWriter.reserve
+    update_status, reserve = RestClient.update_status, claim_writer.ClaimWriter.reserve
     retried, late = asyncio.Event(), []
 
     async def noting_the_retry(writer, pod, hold):
@@ -195,8 +195,8 @@ async def test_a_deallocation_that_timed_out_cannot_take_effect_under_a_bound_po
         raise TransportError("no answer", sent=True)
 
     monkeypatch.setattr(RestClient, "update_status", timing_out_until_the_retry)
-    monkeypatch.setattr(_claim_writer.ClaimWriter, "reserve", noting_the_retry)
-    monkeypatch.setattr(_claim_writer, "RETRY_SECONDS", 0.2)
+    monkeypatch.setattr(claim_writer.ClaimWriter, "reserve", noting_the_retry)
+    monkeypatch.setattr(claim_writer, "RETRY_SECONDS", 0.2)
     refuse_bindings(monkeypatch, refusing := {"a"})
     async with with_devices(a=1, b=0) as client:
         await add_user(client, "x")
@@ -253,7 +253,7 @@ async def test_a_pod_that_is_deleted_before_it_is_bound_frees_its_devices(monkey
 
 
 async def test_costly_selectors_end_the_attempt(monkeypatch):
-    monkeypatch.setattr("sextant.scheduler._devices.inventory.MAX_COST", 2000)
+    monkeypatch.setattr("sextant._systems.kubernetes.scheduler.devices.inventory.MAX_COST", 2000)
     digits = list(range(10))
     costly = f"{digits}.all(a, {digits}.all(b, device.driver != ''))"
     async with with_devices(a=128) as client:

@@ -10,16 +10,16 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.apimachinery import meta
-from sextant.client.cache.informer import SharedInformer
-from sextant.client.resources import DEVICECLASSES, NAMESPACES, PODS, RESOURCECLAIMS, RESOURCESLICES
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.scheduler.explain.cluster_snapshot import take_snapshot
-from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.server import Scheduler, SchedulerConfig
-from sextant.testing.cluster import Cluster
-from sextant.testing.scheduling.documents import register_node
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.cache.informer import SharedInformer
+from sextant._shared.kube.client.resources import DEVICECLASSES, NAMESPACES, PODS, RESOURCECLAIMS, RESOURCESLICES
+from sextant._systems.kubernetes.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.server import Scheduler, SchedulerConfig
+from sextant._tools.simulation.cluster import Cluster
+from sextant._tools.testkit.scheduling.documents import register_node
 from tests.support.effort import scaled
 from tests.support.peers import find_peer, needs_peer
 from tests.unit.scheduler.clusters import OPTIONS, told

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from sextant.scheduler.columns import Columns
-from sextant.scheduler.explain.verdicts import judge
-from sextant.scheduler.plugins import default_filters, default_scores
-from sextant.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.columns import Columns
+from sextant._systems.kubernetes.scheduler.explain.verdicts import judge
+from sextant._systems.kubernetes.scheduler.plugins import default_filters, default_scores
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
 
 
 def columns_of(*names: str, cpu: str = "4") -> Columns:

@@ -7,19 +7,19 @@ from pathlib import Path
 import orjson
 import pytest
 
-from sextant.apimachinery.meta import key_of
-from sextant.client.resources import NODES, PODS
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.config import ConfigError
-from sextant.foundation.lifecycle import running
-from sextant.foundation.registry import Factory
-from sextant.scheduler.config.file import parse_configuration
-from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.scheduler.framework import Plugin
-from sextant.scheduler.profiles import profiles_of
-from sextant.testing.ports import free_port
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.config import ConfigError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.registry import Factory
+from sextant._shared.kube.apimachinery.meta import key_of
+from sextant._shared.kube.client.resources import NODES, PODS
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.kubernetes.scheduler.config.file import parse_configuration
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._systems.kubernetes.scheduler.framework import Plugin
+from sextant._systems.kubernetes.scheduler.profiles import profiles_of
+from sextant._tools.testkit.ports import free_port
 from tests.support.simulation import by_name, create, simulated
 from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling, until
 

@@ -10,7 +10,9 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.client.resources import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.kube.client.resources import (
     CSINODES,
     NAMESPACES,
     PERSISTENTVOLUMECLAIMS,
@@ -19,19 +21,17 @@ from sextant.client.resources import (
     PRIORITYCLASSES,
     SERVICES,
 )
-from sextant.client.rest import WriteOptions
-from sextant.foundation import yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
-from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.scheduler.cycle import availability
-from sextant.scheduler.explain.cluster_snapshot import take_snapshot
-from sextant.scheduler.explain.verdicts import explain
-from sextant.scheduler.plugins.topology_spread import ZONE
-from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.volumes.storage import NO_PROVISIONER, is_bound
-from sextant.testing.cluster import Cluster
-from sextant.testing.scheduling.documents import node_document, register_node
+from sextant._shared.kube.client.rest import WriteOptions
+from sextant._systems.kubernetes.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._systems.kubernetes.scheduler.cycle import availability
+from sextant._systems.kubernetes.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant._systems.kubernetes.scheduler.explain.verdicts import explain
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import ZONE
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.volumes.storage import NO_PROVISIONER, is_bound
+from sextant._tools.simulation.cluster import Cluster
+from sextant._tools.testkit.scheduling.documents import node_document, register_node
 from tests.support.effort import scaled
 from tests.support.peers import find_peer, needs_peer
 from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until

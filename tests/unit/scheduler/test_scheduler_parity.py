@@ -9,19 +9,19 @@ from typing import Any
 import msgspec
 import pytest
 
-from sextant.apimachinery.meta import key_of
-from sextant.scheduler.columns import Columns
-from sextant.scheduler.config.arguments import NodeResourcesFitArgs
-from sextant.scheduler.cycle import begin, schedule
-from sextant.scheduler.explain.verdicts import judge
-from sextant.scheduler.framework import Scope
-from sextant.scheduler.plugins import default_filters, default_scores
-from sextant.scheduler.plugins.balanced_allocation import BalancedAllocation
-from sextant.scheduler.plugins.inter_pod_affinity import InterPodAffinity
-from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from sextant.scheduler.plugins.topology_spread import TopologySpread
-from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.score_cache import ScoreCache
+from sextant._shared.kube.apimachinery.meta import key_of
+from sextant._systems.kubernetes.scheduler.columns import Columns
+from sextant._systems.kubernetes.scheduler.config.arguments import NodeResourcesFitArgs
+from sextant._systems.kubernetes.scheduler.cycle import begin, schedule
+from sextant._systems.kubernetes.scheduler.explain.verdicts import judge
+from sextant._systems.kubernetes.scheduler.framework import Scope
+from sextant._systems.kubernetes.scheduler.plugins import default_filters, default_scores
+from sextant._systems.kubernetes.scheduler.plugins.balanced_allocation import BalancedAllocation
+from sextant._systems.kubernetes.scheduler.plugins.inter_pod_affinity import InterPodAffinity
+from sextant._systems.kubernetes.scheduler.plugins.node_resources_fit import NodeResourcesFit
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import TopologySpread
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.score_cache import ScoreCache
 from tests.support.effort import scaled
 from tests.unit.scheduler import reference
 from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker

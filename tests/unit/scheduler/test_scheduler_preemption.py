@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from sextant.apimachinery.labels import selector_from_set
-from sextant.scheduler.columns import Columns
-from sextant.scheduler.config.arguments import DefaultPreemptionArgs
-from sextant.scheduler.cycle import availability, schedule
-from sextant.scheduler.plugins import default_filters, default_scores
-from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.preemption import DisruptionBudget, PreemptionResult, PreemptionSearch
+from sextant._shared.kube.apimachinery.labels import selector_from_set
+from sextant._systems.kubernetes.scheduler.columns import Columns
+from sextant._systems.kubernetes.scheduler.config.arguments import DefaultPreemptionArgs
+from sextant._systems.kubernetes.scheduler.cycle import availability, schedule
+from sextant._systems.kubernetes.scheduler.plugins import default_filters, default_scores
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.preemption import DisruptionBudget, PreemptionResult, PreemptionSearch
 
 
 def node(name: str, cpu: str = "4", **labels: str) -> dict[str, Any]:

@@ -11,12 +11,14 @@ from dataclasses import replace
 
 import pytest
 
-from sextant.apimachinery.meta import key_of
-from sextant.apimachinery.status import StatusError
-from sextant.client.cache.informer import EventHandler, SharedInformer, last_state
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig
-from sextant.client.resources import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.meta import key_of
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.cache.informer import EventHandler, SharedInformer, last_state
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.kube.client.resources import (
     CLUSTERROLEBINDINGS,
     LEASES,
     NODES,
@@ -25,18 +27,16 @@ from sextant.client.resources import (
     SCHEDULERPROFILES,
     SERVICEACCOUNTS,
 )
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.scheduler.config.file import API_VERSION, FILE_KIND, LeaderElection, read_configuration
-from sextant.scheduler.explain.cluster_snapshot import take_snapshot
-from sextant.scheduler.plugins.topology_spread import HOSTNAME
-from sextant.scheduler.program.flags import kube_scheduler
-from sextant.scheduler.program.standalone import Standalone
-from sextant.scheduler.selectors import REQUIRED
-from sextant.testing.cluster import Cluster
-from sextant.testing.ports import free_port
-from sextant.testing.scheduling.documents import node_document, register_node
-from sextant.testing.scheduling.invariants import violations
+from sextant._systems.kubernetes.scheduler.config.file import API_VERSION, FILE_KIND, LeaderElection, read_configuration
+from sextant._systems.kubernetes.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import HOSTNAME
+from sextant._systems.kubernetes.scheduler.program.flags import kube_scheduler
+from sextant._systems.kubernetes.scheduler.program.standalone import Standalone
+from sextant._systems.kubernetes.scheduler.selectors import REQUIRED
+from sextant._tools.simulation.cluster import Cluster
+from sextant._tools.testkit.ports import free_port
+from sextant._tools.testkit.scheduling.documents import node_document, register_node
+from sextant._tools.testkit.scheduling.invariants import violations
 from tests.support.effort import scaled
 from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod
 

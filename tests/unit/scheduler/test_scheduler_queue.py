@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.queue import SchedulingQueue
+from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
+from sextant._systems.kubernetes.scheduler.queue import SchedulingQueue
 
 FIT = frozenset({"NodeResourcesFit"})
 

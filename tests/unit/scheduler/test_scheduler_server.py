@@ -6,18 +6,18 @@ from typing import Any
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig
-from sextant.client.resources import NODES, PODGROUPS, PODS
-from sextant.client.rest import DeleteOptions
-from sextant.foundation.instruments import PROCESS
-from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.lifecycle import running
-from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.testing.cluster import Cluster
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.instruments import PROCESS
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.kube.client.resources import NODES, PODGROUPS, PODS
+from sextant._shared.kube.client.rest import DeleteOptions
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
+from sextant._tools.simulation.cluster import Cluster
 from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
 pytestmark = pytest.mark.slow

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.apimachinery.meta import annotations
-from sextant.client.resources import (
+from sextant._shared.kube.apimachinery.meta import annotations
+from sextant._shared.kube.client.resources import (
     CSIDRIVERS,
     CSINODES,
     CSISTORAGECAPACITIES,
@@ -12,8 +12,8 @@ from sextant.client.resources import (
     PODS,
     STORAGECLASSES,
 )
-from sextant.scheduler.plugins.topology_spread import HOSTNAME, ZONE
-from sextant.scheduler.volumes.storage import NO_PROVISIONER, SELECTED_NODE
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import HOSTNAME, ZONE
+from sextant._systems.kubernetes.scheduler.volumes.storage import NO_PROVISIONER, SELECTED_NODE
 from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, until
 
 pytestmark = pytest.mark.slow

@@ -2,11 +2,11 @@
 
 import pytest
 
-from sextant.client.resources import DEPLOYMENTS, PODGROUPS, PODS
-from sextant.scheduler.explain import whatif
-from sextant.scheduler.explain.cluster_snapshot import take_snapshot
-from sextant.scheduler.explain.verdicts import explain
-from sextant.scheduler.plugins.topology_spread import HOSTNAME
+from sextant._shared.kube.client.resources import DEPLOYMENTS, PODGROUPS, PODS
+from sextant._systems.kubernetes.scheduler.explain import whatif
+from sextant._systems.kubernetes.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant._systems.kubernetes.scheduler.explain.verdicts import explain
+from sextant._systems.kubernetes.scheduler.plugins.topology_spread import HOSTNAME
 from tests.unit.scheduler.clusters import bound, pod, scheduling, until
 
 pytestmark = pytest.mark.slow

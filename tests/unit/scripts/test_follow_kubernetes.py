@@ -6,15 +6,15 @@ import re
 
 import pytest
 
-from sextant.api._versions.release import NEWEST, NEWEST_MINOR, RELEASE
+from sextant._shared.kube.kinds.versions.release import NEWEST, NEWEST_MINOR, RELEASE
 from tests.support.clusters import CHECKOUT
 
 # Lines in which the number is no copy of the newest version, and stays when that moves.
 FACTS = {
-    "src/sextant/api/_versions/release.py": "RELEASE = ",
-    "src/sextant/api/_versions/gates.py": '": WhenOff(',
-    "src/sextant/cli/commands/plan.py": "sextant plan --upgrade-to",
-    "src/sextant/telemetry/processors/transform/span_names.py": "semconv version",
+    "src/sextant/_shared/kube/kinds/versions/release.py": "RELEASE = ",
+    "src/sextant/_shared/kube/kinds/versions/gates.py": '": WhenOff(',
+    "src/sextant/_tools/cli/commands/plan.py": "sextant plan --upgrade-to",
+    "src/sextant/_systems/collector/processors/transform/span_names.py": "semconv version",
 }
 
 
@@ -43,11 +43,11 @@ def test_the_newest_version_is_written_once():
         name, text = path.relative_to(CHECKOUT).as_posix(), path.read_text(encoding="utf-8")
         lines = filter(spelling.search, text.splitlines()) if f".{NEWEST_MINOR}" in text else ()
         copies += [f"{name}: {line}" for line in lines if name not in FACTS or FACTS[name] not in line]
-    assert copies == [], "import it from sextant.api._versions.release, or list the line in FACTS"
+    assert copies == [], "import it from sextant._shared.kube.kinds.versions.release, or list the line in FACTS"
 
 
 def test_the_generated_data_is_of_the_newest_version():
-    assets = CHECKOUT / "src/sextant/api/assets"
+    assets = CHECKOUT / "src/sextant/_shared/kube/kinds/assets"
     assert json.loads((assets / "catalog.json").read_bytes())["kubernetes"] == NEWEST
     assert max(json.loads((assets / "versions.json").read_bytes())["sources"]) == NEWEST
 

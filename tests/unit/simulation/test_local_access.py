@@ -4,11 +4,11 @@ import orjson
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sextant.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
-from sextant.simulation._local.access import ApiAccess
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Response
-from sextant.wire.jws import sign
+from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.jws import sign
+from sextant._tools.simulation.local.access import ApiAccess
 
 RIGHT = 'User "a" cannot create resource "pods" in API group "" in the namespace "b"'
 

@@ -7,12 +7,12 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.node.lifecycle.hooks import run_hook
-from sextant.simulation._local.launch import Launch
-from sextant.simulation._local.network import LOOPBACK, PodNetwork
-from sextant.simulation._local.probes import HandlerRunner, delegated_handlers
-from sextant.simulation._local.programs import LocalProgram
+from sextant._shared.foundation.clock import SystemClock
+from sextant._systems.kubernetes.node.lifecycle.hooks import run_hook
+from sextant._tools.simulation.local.launch import Launch
+from sextant._tools.simulation.local.network import LOOPBACK, PodNetwork
+from sextant._tools.simulation.local.probes import HandlerRunner, delegated_handlers
+from sextant._tools.simulation.local.programs import LocalProgram
 
 PROGRAM = LocalProgram("mine", ("/build/manager",))
 POD_ADDRESS = "127.0.0.9"

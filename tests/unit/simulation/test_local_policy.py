@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.config import ConfigError
-from sextant.node.lifecycle.handlers import InconclusiveError
-from sextant.node.volumes.sources import VolumeSourceError
-from sextant.simulation._local import policy
-from sextant.simulation._local.network import PodNetwork
-from sextant.simulation._local.probes import HandlerRunner, delegated_handlers
-from sextant.simulation._local.programs import LocalProgram, parse_program
-from sextant.simulation._local.volumes import container_mounts
+from sextant._shared.foundation.config import ConfigError
+from sextant._systems.kubernetes.node.lifecycle.handlers import InconclusiveError
+from sextant._systems.kubernetes.node.volumes.sources import VolumeSourceError
+from sextant._tools.simulation.local import policy
+from sextant._tools.simulation.local.network import PodNetwork
+from sextant._tools.simulation.local.probes import HandlerRunner, delegated_handlers
+from sextant._tools.simulation.local.programs import LocalProgram, parse_program
+from sextant._tools.simulation.local.volumes import container_mounts
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.config import ConfigError
-from sextant.simulation.nodes import load_nodes
-from sextant.simulation.outcomes import PodRule, load_pod_rules, outcome_of
+from sextant._shared.foundation.config import ConfigError
+from sextant._tools.simulation.nodes import load_nodes
+from sextant._tools.simulation.outcomes import PodRule, load_pod_rules, outcome_of
 from tests.support.simulation import pod
 
 NODES = "apiVersion: simulation.sextant.dev/v1\nkind: Nodes\nnodes: "

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.errors import SextantError
-from sextant.testing.cluster_logs import cluster_logs
+from sextant._shared.foundation.errors import SextantError
+from sextant._tools.testkit.cluster_logs import cluster_logs
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs Linux")

@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
-from sextant.wasm.errors import WasmError
-from sextant.wasm.guest import Guest, Limits, Module
+from sextant._shared.wasm.errors import WasmError
+from sextant._shared.wasm.guest import Guest, Limits, Module
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data
 
 AN_HOUR = struct.pack("<QB7xI4xQ16x", 0, 0, 1, 3600 * 10**9)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.client.resources import PODS
+from sextant._shared.kube.client.resources import PODS
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling
 

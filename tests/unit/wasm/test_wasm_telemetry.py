@@ -4,12 +4,12 @@ import contextlib
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.telemetry.component import PermanentError, Signal
-from sextant.telemetry.processors.wasm.config import WasmConfig
-from sextant.telemetry.processors.wasm.processor import WasmProcessor
-from sextant.testing.telemetry import Sink, settings_for, spans
-from sextant.wasm.errors import WasmError
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wasm.errors import WasmError
+from sextant._systems.collector.component import PermanentError, Signal
+from sextant._systems.collector.processors.wasm.config import WasmConfig
+from sextant._systems.collector.processors.wasm.processor import WasmProcessor
+from sextant._tools.testkit.telemetry import Sink, settings_for, spans
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 
 FORWARD = "(call $result (local.get 0) (local.get 1))"

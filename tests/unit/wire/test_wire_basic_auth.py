@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.wire.http.basic_auth import basic_header, parse_basic_header
-from sextant.wire.http.passwords import PasswordVerifier
+from sextant._shared.wire.http.basic_auth import basic_header, parse_basic_header
+from sextant._shared.wire.http.passwords import PasswordVerifier
 
 
 def test_header_of_the_rfc():

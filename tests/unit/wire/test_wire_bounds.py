@@ -9,19 +9,19 @@ import tracemalloc
 import pytest
 import zstandard
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcServer, Reflection, Services, frame
-from sextant.wire.grpc.compression import DecompressionError, codec
-from sextant.wire.grpc.deadlines import RESOLUTION, Deadlines
-from sextant.wire.http.accept import _counted_address
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.h2.fields import request_head
-from sextant.wire.http.messages import Response
-from sextant.wire.http.outbound import STALL_BYTES, WriteBuffer
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import H2Limits, Limits
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcServer, Reflection, Services, frame
+from sextant._shared.wire.grpc.compression import DecompressionError, codec
+from sextant._shared.wire.grpc.deadlines import RESOLUTION, Deadlines
+from sextant._shared.wire.http.accept import _counted_address
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.h2.fields import request_head
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.outbound import STALL_BYTES, WriteBuffer
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import H2Limits, Limits
 from tests.support.h2_text import Reader, frame_of
 from tests.support.protobuf_fields import field
 from tests.support.waits import until

@@ -5,13 +5,13 @@ import contextlib
 
 import pytest
 
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError, UpgradeRefusedError
-from sextant.wire.http.pool import Origin
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import ClientLimits
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError, UpgradeRefusedError
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import ClientLimits
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import delivered, until
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.images.remote.hosts import RegistryHost
-from sextant.images.remote.http import RegistryHttp
-from sextant.wire.egress import EgressPolicy
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.images.remote.hosts import RegistryHost
+from sextant._shared.images.remote.http import RegistryHttp
+from sextant._shared.wire.egress import EgressPolicy
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import TransportError
 from tests.support import event_loops
 
 LIVE, SILENT, CLOSED = "127.0.0.1", "127.0.0.2", "127.0.0.3"
@@ -96,7 +96,7 @@ def open_sockets():
 
 @pytest.mark.parametrize("run", event_loops.RUNNERS.values(), ids=list(event_loops.RUNNERS))
 def test_a_race_leaves_no_socket_open(listener, run):
-    from sextant.wire.dialer import connect
+    from sextant._shared.wire.dialer import connect
 
     async def race(*addresses):
         transport, _ = await connect(asyncio.Protocol, "", listener.getsockname()[1], addresses=addresses)
@@ -120,7 +120,7 @@ def test_a_race_leaves_no_socket_open(listener, run):
 
 
 def test_address_families_alternate():
-    from sextant.wire.dialer import _interleaved
+    from sextant._shared.wire.dialer import _interleaved
 
     assert _interleaved(["::1", "::2", "::3", LIVE, SILENT]) == ["::1", LIVE, "::2", SILENT, "::3"]
     assert _interleaved([LIVE, SILENT, "::1"]) == [LIVE, "::1", SILENT]

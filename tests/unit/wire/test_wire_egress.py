@@ -5,11 +5,18 @@ import socket
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.wire.egress import AllowList, EgressDeniedError, EgressPolicy, denial_reason, entry_for, parse_address
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.egress import (
+    AllowList,
+    EgressDeniedError,
+    EgressPolicy,
+    denial_reason,
+    entry_for,
+    parse_address,
+)
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 DENIED = {
     "loopback": "127.0.0.1 127.255.0.9 127.1 2130706433 0x7f000001 0177.0.0.1 0x7F.1 127.0.0.1. ::1 [::1]"

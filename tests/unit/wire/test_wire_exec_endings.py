@@ -16,25 +16,25 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from sextant.apiserver.proxy import passthrough
-from sextant.client._stdio.channels import ExecError, Stdio, converse
-from sextant.console.web import kubernetes
-from sextant.cri._channels import V4, V5
-from sextant.cri.spdy_transports import upgrade_headers
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
-from sextant.runtime.pods.execs import Exec
-from sextant.runtime.streaming.server import StreamingServer, exit_status
-from sextant.runtime.streaming.spdycommand import MAX_PENDING
-from sextant.runtime.system.descriptors import Descriptor
-from sextant.wire.http import websocket
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.memory import PIPE_BYTES, raw_pair
-from sextant.wire.http.outbound import WriteBuffer
-from sextant.wire.http.raw import RawConnection
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.http.ws import WebSocketCore, new_key
+from sextant._shared.cri.channels import V4, V5
+from sextant._shared.cri.spdy_transports import upgrade_headers
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.kube.client.stdio.channels import ExecError, Stdio, converse
+from sextant._shared.wire.http import websocket
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.memory import PIPE_BYTES, raw_pair
+from sextant._shared.wire.http.outbound import WriteBuffer
+from sextant._shared.wire.http.raw import RawConnection
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.http.ws import WebSocketCore, new_key
+from sextant._systems.containers.runtime.pods.execs import Exec
+from sextant._systems.containers.runtime.streaming.server import StreamingServer, exit_status
+from sextant._systems.containers.runtime.streaming.spdycommand import MAX_PENDING
+from sextant._systems.containers.runtime.system.descriptors import Descriptor
+from sextant._systems.kubernetes.apiserver.proxy import passthrough
+from sextant._systems.kubernetes.node.kubeletapi.streaming import relay_spdy, relay_websocket
+from sextant._tools.console.web import kubernetes
 from tests.support.waits import until
 from tests.unit.wire import test_wire_spdy as spdy
 

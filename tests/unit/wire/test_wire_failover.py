@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.failover import FailoverTransport
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.failover import FailoverTransport
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._tools.testkit.ports import free_port
 from tests.support.stalls import ignoring_stalls
 
 

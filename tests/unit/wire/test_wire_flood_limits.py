@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.wire.http.h2.flood_limits import FloodGuard
-from sextant.wire.http.h2.frames import ConnectionFailure
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2.flood_limits import FloodGuard
+from sextant._shared.wire.http.h2.frames import ConnectionFailure
+from sextant._shared.wire.limits import H2Limits
 
 
 def test_a_peer_that_was_idle_may_reset_one_burst_of_streams():

@@ -5,10 +5,10 @@ import contextlib
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status, frame
-from sextant.wire.http.server import TCPListener, UnixListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status, frame
+from sextant._shared.wire.http.server import TCPListener, UnixListener
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import until
 

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.wire.grpc import framing
-from sextant.wire.grpc.framing import GrpcError, MessageReader, Status, frame, frame_compressed
-from sextant.wire.http.h2.fields import check_field
+from sextant._shared.wire.grpc import framing
+from sextant._shared.wire.grpc.framing import GrpcError, MessageReader, Status, frame, frame_compressed
+from sextant._shared.wire.http.h2.fields import check_field
 
 
 @pytest.mark.slow

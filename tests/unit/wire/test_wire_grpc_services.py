@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import (
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import (
     GrpcChannel,
     GrpcError,
     GrpcServer,
@@ -20,9 +20,9 @@ from sextant.wire.grpc import (
     frame,
     framing,
 )
-from sextant.wire.grpc.framing import MessageReader
-from sextant.wire.http.h2.stream import Stream
-from sextant.wire.http.server import TCPListener
+from sextant._shared.wire.grpc.framing import MessageReader
+from sextant._shared.wire.http.h2.stream import Stream
+from sextant._shared.wire.http.server import TCPListener
 from tests.support.protobuf_fields import field, fields
 
 

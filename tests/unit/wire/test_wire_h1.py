@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.wire.http.chunked import END, ChunkedBody, ProtocolError, frame
-from sextant.wire.http.h1 import RequestHead, RequestParser, ResponseHead, ResponseParser
-from sextant.wire.http.heads import check_fields, reply_head, request_head
-from sextant.wire.limits import HeadLimits
+from sextant._shared.wire.http.chunked import END, ChunkedBody, ProtocolError, frame
+from sextant._shared.wire.http.h1 import RequestHead, RequestParser, ResponseHead, ResponseParser
+from sextant._shared.wire.http.heads import check_fields, reply_head, request_head
+from sextant._shared.wire.limits import HeadLimits
 
 LIMITS = HeadLimits(target_bytes=100, head_bytes=1000, fields=10)
 

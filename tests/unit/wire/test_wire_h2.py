@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from sextant.wire.http.h2.frames import PREFACE
-from sextant.wire.http.h2.stream import keep
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2.frames import PREFACE
+from sextant._shared.wire.http.h2.stream import keep
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.limits import H2Limits
 from tests.support.h2_text import Player, frame_of, output
 
 TRANSCRIPTS = sorted(Path(__file__).parent.joinpath("transcripts").glob("*.txt"))

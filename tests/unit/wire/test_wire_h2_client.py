@@ -5,16 +5,16 @@ import contextlib
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcError, Status
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.h2 import events, frames
-from sextant.wire.http.h2.connection import Connection
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import ClientLimits, H2Limits, Limits
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, Status
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.h2 import events, frames
+from sextant._shared.wire.http.h2.connection import Connection
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import ClientLimits, H2Limits, Limits
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import until
 

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from sextant.wire.http.h2 import events, frames
-from sextant.wire.http.h2.connection import Connection
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2 import events, frames
+from sextant._shared.wire.http.h2.connection import Connection
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.limits import H2Limits
 from tests.support.effort import scaled
 from tests.support.h2_text import describe
 

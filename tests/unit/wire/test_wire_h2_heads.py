@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.hpack import Decoder, encode_plain
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.hpack import Decoder, encode_plain
+from sextant._shared.wire.limits import H2Limits
 from tests.support.h2_text import Player, frame_of
 
 GET = ":method=GET :scheme=http :path=/ :authority=a"

@@ -2,10 +2,10 @@
 
 import hpack
 
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.h2.connection import Connection
-from sextant.wire.http.hpack import encode_plain
-from sextant.wire.limits import H2Limits
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.h2.connection import Connection
+from sextant._shared.wire.http.hpack import encode_plain
+from sextant._shared.wire.limits import H2Limits
 
 
 def test_a_whole_reply_begins_its_head_with_the_size_update():

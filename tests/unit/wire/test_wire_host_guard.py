@@ -2,9 +2,9 @@
 
 import pytest
 
-from sextant.wire.http.host_guard import HostGuard
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Peer, Response
+from sextant._shared.wire.http.host_guard import HostGuard
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Peer, Response
 
 FOREIGN = "http://evil.example"
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.wire.http.hpack import (
+from sextant._shared.wire.http.hpack import (
     Decoder,
     Encoder,
     HeaderListTooLargeError,

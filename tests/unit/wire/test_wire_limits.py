@@ -1,8 +1,8 @@
 """Connection counts and what the defaults come from."""
 
-from sextant.foundation._platform.limits import open_files
-from sextant.wire.http.state import ConnectionLimiter
-from sextant.wire.limits import Limits, raise_open_files
+from sextant._shared.foundation.platform.limits import open_files
+from sextant._shared.wire.http.state import ConnectionLimiter
+from sextant._shared.wire.limits import Limits, raise_open_files
 
 
 def test_connections_are_counted_per_peer_and_in_all():

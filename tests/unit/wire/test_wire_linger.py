@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.waits import becomes
 
 PIECE, PIECES = b"x" * 1_000_000, 8

@@ -6,12 +6,12 @@ import socket
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.foundation.netns import open_socket
-from sextant.wire._local_users import ALLOWED_USERS_VARIABLE
-from sextant.wire._socket_owners import peer_user
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.linux.netns import open_socket
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.local_users import ALLOWED_USERS_VARIABLE
+from sextant._shared.wire.socket_owners import peer_user
 from tests.support.hosts import new_netns, on_own_host, sh
 from tests.support.rootless import acting_as
 

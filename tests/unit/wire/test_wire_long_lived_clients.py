@@ -5,14 +5,14 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.client.endpoint import connect
-from sextant.client.kubeconfig import ClientConfig
-from sextant.foundation.clock import VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ClientTLS
+from sextant._shared.foundation.clock import VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import ClientConfig
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ClientTLS
 
 pytestmark = pytest.mark.slow
 

@@ -5,13 +5,13 @@ import socket
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.grpc import GrpcServer, Services, frame
-from sextant.wire.grpc.calls import LongReply
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc import GrpcServer, Services, frame
+from sextant._shared.wire.grpc.calls import LongReply
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.h2_text import frame_of
 from tests.support.waits import until
 

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, StreamingResponse
-from sextant.wire.http.server import HttpServer, Stats, TCPListener
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, Services, Status
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, Stats, TCPListener
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import until
 

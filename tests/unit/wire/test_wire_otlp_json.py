@@ -8,14 +8,14 @@ import random
 import pytest
 from google.protobuf import json_format
 
-from sextant.foundation._timeslices import TimeSlice, run_in_slices
-from sextant.metrics.remote.otlp import handler
-from sextant.telemetry.pdata.otlp_json import from_json
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.pdata.validation import MalformedError
-from sextant.wire._otlp_json import transcoder
-from sextant.wire._otlp_json.transcoder import transcode
+from sextant._shared.foundation.concurrency.timeslices import TimeSlice, run_in_slices
+from sextant._shared.wire.otlp_json import transcoder
+from sextant._shared.wire.otlp_json.transcoder import transcode
+from sextant._systems.collector.pdata.otlp_json import from_json
+from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
+from sextant._systems.collector.pdata.signal import Signal
+from sextant._systems.collector.pdata.validation import MalformedError
+from sextant._systems.prometheus.remote.otlp import handler
 
 pytestmark = pytest.mark.filterwarnings("ignore:Bool value:FutureWarning")
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.pages import StatusPages
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.pages import StatusPages
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 
 @pytest.mark.parametrize(

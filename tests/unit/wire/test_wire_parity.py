@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import (
     BodyStream,
     RawStream,
     Reply,
@@ -25,7 +25,7 @@ from sextant.wire.http.messages import (
     WebSocket,
     WebSocketResponse,
 )
-from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
+from sextant._shared.wire.http.server import HttpServer, TCPListener, UnixListener
 from tests.support.stalls import ignoring_stalls
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import is_loopback, proxy_for
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.http.proxies import is_loopback, proxy_for
 
 
 @pytest.mark.parametrize(

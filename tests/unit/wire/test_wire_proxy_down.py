@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import Route
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.http.proxies import Route
 
 
 @pytest.mark.parametrize("url", ["https://registry.invalid", "http://registry.invalid"])

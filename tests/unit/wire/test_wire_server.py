@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http._abort import ReplyAbortedError
-from sextant.wire.http.h2.frames import PREFACE
-from sextant.wire.http.messages import Response, StreamingResponse
-from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
-from sextant.wire.limits import HeadLimits, Limits
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.abort import ReplyAbortedError
+from sextant._shared.wire.http.h2.frames import PREFACE
+from sextant._shared.wire.http.messages import Response, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener, UnixListener
+from sextant._shared.wire.limits import HeadLimits, Limits
 from tests.support.waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.lifecycle import running
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 
 @pytest.mark.parametrize("http2", [False, True])

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from sextant.wire.http.chunked import END, ProtocolError
-from sextant.wire.http.h1 import RequestHead, RequestParser
-from sextant.wire.limits import HeadLimits
+from sextant._shared.wire.http.chunked import END, ProtocolError
+from sextant._shared.wire.http.h1 import RequestHead, RequestParser
+from sextant._shared.wire.limits import HeadLimits
 from tests.support.effort import scaled
 
 EXAMPLES = scaled(2000)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.wire.http.spdy import (
+from sextant._shared.wire.http.spdy import (
     DICTIONARY,
     DataReceived,
     Event,

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant._shared.foundation.clock import SystemClock
 from tests.support.stalls import ignoring_stalls
 
 

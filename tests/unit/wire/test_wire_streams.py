@@ -5,13 +5,13 @@ import socket
 
 import pytest
 
-from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.http.timers import TimerWheel
-from sextant.wire.limits import ClientLimits, Limits, raise_open_files
+from sextant._shared.foundation.clock import SystemClock, VirtualClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, SharedChunk, StreamingResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.http.timers import TimerWheel
+from sextant._shared.wire.limits import ClientLimits, Limits, raise_open_files
 from tests.support.waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"

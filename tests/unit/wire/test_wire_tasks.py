@@ -5,8 +5,8 @@ import contextvars
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.wire.http.tasks import SPARES, WorkerTasks
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.wire.http.tasks import SPARES, WorkerTasks
 from tests.support.waits import until
 
 TOPIC = contextvars.ContextVar("TOPIC", default="none")

@@ -14,14 +14,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Response, TransportError
-from sextant.wire.http.pool import Origin, Pool
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import ClientLimits, Limits
-from sextant.wire.tls import ClientTLS, ServerTLS, identity_of
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import Response, TransportError
+from sextant._shared.wire.http.pool import Origin, Pool
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import ClientLimits, Limits
+from sextant._shared.wire.tls import ClientTLS, ServerTLS, identity_of
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import until
 

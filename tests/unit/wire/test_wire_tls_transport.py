@@ -9,15 +9,15 @@ from datetime import timedelta
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
-from sextant.wire.grpc.client import GrpcChannel
-from sextant.wire.grpc.server import GrpcServer, Services
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import Limits
-from sextant.wire.selfsigned import self_signed
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc.client import GrpcChannel
+from sextant._shared.wire.grpc.server import GrpcServer, Services
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.limits import Limits
+from sextant._shared.wire.selfsigned import self_signed
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
 from tests.support.waits import until
 
 pytestmark = pytest.mark.slow

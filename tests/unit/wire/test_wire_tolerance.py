@@ -6,13 +6,18 @@ import msgpack
 import orjson
 import pytest
 
-from sextant.metrics.web.form import Form
-from sextant.metrics.web.router import WebRouter
-from sextant.telemetry.pdata.otlp_json import from_json
-from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.receivers.fluent_forward.protocol import read_event
-from sextant.wire._tolerance import clean_path_redirect, decode_base64, multipart_fields, redirecting_unclean_paths
-from sextant.wire.http.messages import Headers, Peer, Request, Response
+from sextant._shared.wire.http.messages import Headers, Peer, Request, Response
+from sextant._shared.wire.tolerance import (
+    clean_path_redirect,
+    decode_base64,
+    multipart_fields,
+    redirecting_unclean_paths,
+)
+from sextant._systems.collector.pdata.otlp_json import from_json
+from sextant._systems.collector.pdata.signal import Signal
+from sextant._systems.collector.receivers.fluent_forward.protocol import read_event
+from sextant._systems.prometheus.web.form import Form
+from sextant._systems.prometheus.web.router import WebRouter
 
 MULTIPART = 'Multipart/Form-Data; boundary="b+"'
 

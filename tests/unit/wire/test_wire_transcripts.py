@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from sextant.wire.grpc.framing import GrpcError, MessageReader
-from sextant.wire.http.chunked import END, ProtocolError
-from sextant.wire.http.h1 import RequestHead, RequestParser, ResponseParser
-from sextant.wire.http.ws import Closed, WebSocketCore
-from sextant.wire.limits import HeadLimits
+from sextant._shared.wire.grpc.framing import GrpcError, MessageReader
+from sextant._shared.wire.http.chunked import END, ProtocolError
+from sextant._shared.wire.http.h1 import RequestHead, RequestParser, ResponseParser
+from sextant._shared.wire.http.ws import Closed, WebSocketCore
+from sextant._shared.wire.limits import HeadLimits
 
 FOLDER = Path(__file__).parent / "transcripts"
 

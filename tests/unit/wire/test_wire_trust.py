@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
-from sextant.images.remote.hosts import RegistryHost
-from sextant.images.remote.http import RegistryTLS
-from sextant.wire.tls import ClientTLS
+from sextant._shared.images.remote.hosts import RegistryHost
+from sextant._shared.images.remote.http import RegistryTLS
+from sextant._shared.wire.tls import ClientTLS
 from tests.support.certificates import Authority
 
 MALFORMED = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"

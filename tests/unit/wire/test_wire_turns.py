@@ -7,12 +7,12 @@ from collections import Counter
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.dispatch import send_pieces
-from sextant.wire.http.h2 import frames
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.dispatch import send_pieces
+from sextant._shared.wire.http.h2 import frames
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 from tests.support.h2_text import Player, describe, frame_of
 
 CLOCK = SystemClock()

@@ -5,8 +5,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pytest
 
-from sextant.wire.http.pool import Origin
-from sextant.wire.urls import build_url, join_host_port
+from sextant._shared.wire.http.pool import Origin
+from sextant._shared.wire.urls import build_url, join_host_port
 
 
 @pytest.mark.parametrize(

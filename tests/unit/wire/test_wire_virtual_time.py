@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.clock import VirtualClock, timeout
-from sextant.foundation.lifecycle import running
-from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status
-from sextant.wire.http.server import UnixListener
+from sextant._shared.foundation.clock import VirtualClock, timeout
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status
+from sextant._shared.wire.http.server import UnixListener
 
 
 async def test_a_timeout_ends_when_its_clock_says_so():

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.messages import Headers, WebSocketResponse
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.http.ws import (
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.messages import Headers, WebSocketResponse
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.http.ws import (
     Closed,
     HandshakeError,
     WebSocketCore,
@@ -21,7 +21,7 @@ from sextant.wire.http.ws import (
     check_request,
     new_key,
 )
-from sextant.wire.limits import Limits
+from sextant._shared.wire.limits import Limits
 from tests.support.waits import until
 
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="

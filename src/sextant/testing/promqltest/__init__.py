@@ -1,9 +1,5 @@
-"""Runs Prometheus' PromQL test scripts: ``python -m sextant.testing.promqltest FILE...``.
+"""Runs Prometheus' PromQL test scripts."""
 
-``load`` fills an in-memory storage; ``eval`` runs a query and compares its result. Every instant query is also repeated
-at other times with the ``@`` modifier, and as a range query.
-"""
-
-from sextant.testing.promqltest.runner import Failure, Outcome, run_script
+from sextant._tools.testkit.promqltest import Failure, Outcome, run_script
 
 __all__ = ["Failure", "Outcome", "run_script"]

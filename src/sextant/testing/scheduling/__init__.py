@@ -1,1 +1,1 @@
-"""Test helpers for schedulers and their plug-ins: node and pod objects, and a placement checker."""
+"""Test kits for scheduler plug-ins."""

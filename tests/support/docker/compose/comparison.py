@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from sextant.runtime.spec._restricted_capabilities import names_withheld
+from sextant._systems.containers.runtime.spec.restricted_capabilities import names_withheld
 from tests.support.clusters import Result
 from tests.support.docker.compose.generator import first_disk, generate, number_of, write_project
 from tests.support.docker.differential import settings

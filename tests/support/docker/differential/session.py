@@ -20,8 +20,8 @@ from http.client import HTTPException
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.netns import open_socket
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.linux.netns import open_socket
 from tests.support.docker.client import Reply
 from tests.support.docker.differential.generator import STOPPED, State, Step
 from tests.support.docker.differential.settings import SERVER, VIEWS

@@ -13,11 +13,11 @@ from typing import Any
 
 from msgspec import inspect
 
-from sextant._docker.api.volumes import _CreateOptions
-from sextant._docker.model import fields
-from sextant._docker.networks.endpoints import EndpointRequest
-from sextant._docker.networks.network import NetworkRequest
-from sextant._docker.streams.execs import ExecConfig
+from sextant._systems.containers.docker.api.volumes import _CreateOptions
+from sextant._systems.containers.docker.model import fields
+from sextant._systems.containers.docker.networks.endpoints import EndpointRequest
+from sextant._systems.containers.docker.networks.network import NetworkRequest
+from sextant._systems.containers.docker.streams.execs import ExecConfig
 from tests.support.docker.differential import spellings
 from tests.support.docker.differential.generator import OWN, Generator, State, Step
 

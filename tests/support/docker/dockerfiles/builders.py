@@ -14,14 +14,14 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
-from sextant.foundation.errors import SextantError
-from sextant.images.building.cache import BuildCache
-from sextant.images.building.dockerfile import Dockerfile
-from sextant.images.building.dockerfile_builders import build_dockerfile, clear_cache
-from sextant.images.local import load_image
-from sextant.images.oci.layout import write_archive
-from sextant.images.oci.platform import host_platform
-from sextant.images.remote.access import Access
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.images.building.dockerfile import Dockerfile
+from sextant._shared.images.building.dockerfile_builders import build_dockerfile, clear_cache
+from sextant._shared.images.local import load_image
+from sextant._shared.images.oci.layout import write_archive
+from sextant._shared.images.oci.platform import host_platform
+from sextant._shared.images.remote.access import Access
 from tests.support.docker.buildkit import PROGRAMS, buildkit_engine, docker
 from tests.support.docker.dockerfiles.comparison import Facts, differences, facts_from, facts_of
 from tests.support.docker.dockerfiles.generator import Case

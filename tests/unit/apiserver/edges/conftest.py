@@ -8,13 +8,13 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
-from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.local import local_engine
-from sextant.wire.http.inprocess import InProcessTransport
-from sextant.wire.http.messages import Headers, Peer, TLSIdentity
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.inprocess import InProcessTransport
+from sextant._shared.wire.http.messages import Headers, Peer, TLSIdentity
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
+from sextant._systems.kubernetes.apiserver.server import ApiServer, ApiServerConfig
 
 Json = dict[str, Any]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apimachinery.schema import compile_schema
+from sextant._shared.kube.apimachinery.schema import compile_schema
 
 pytestmark = pytest.mark.slow
 

@@ -8,15 +8,15 @@ from typing import NamedTuple
 
 import pytest
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.foundation import yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.local import local_engine
-from sextant.wire.http.server import TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.server import TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.server import ApiServer, ApiServerConfig
 from tests.support.peers import find_peer
 
 KUBECTL = find_peer("kubectl")

@@ -7,17 +7,11 @@ from urllib.parse import unquote
 
 import pytest
 
-from sextant.apimachinery.status import StatusError
-from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.proxy.kubelets import KubeletClients
-from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.apiserver.subresources.streams import is_proxyable
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.local import local_engine
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import (
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.wire.http.client import HttpClient
+from sextant._shared.wire.http.messages import (
     RawStream,
     Request,
     Response,
@@ -27,8 +21,14 @@ from sextant.wire.http.messages import (
     WebSocket,
     WebSocketResponse,
 )
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ClientTLS, ServerTLS
+from sextant._systems.etcd.local import local_engine
+from sextant._systems.kubernetes.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
+from sextant._systems.kubernetes.apiserver.proxy.kubelets import KubeletClients
+from sextant._systems.kubernetes.apiserver.server import ApiServer, ApiServerConfig
+from sextant._systems.kubernetes.apiserver.subresources.streams import is_proxyable
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.slow

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apiserver.podsecurity import admission
+from sextant._systems.kubernetes.apiserver.podsecurity import admission
 
 PODS = "/api/v1/namespaces/default/pods"
 HEADING = 'existing pods in namespace "default" violate the new PodSecurity enforce level "baseline:latest"'

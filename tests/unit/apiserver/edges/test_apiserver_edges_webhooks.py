@@ -8,12 +8,12 @@ from typing import Any
 import orjson
 import pytest
 
-from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
-from sextant.wire.http.messages import Response
-from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.tls import ServerTLS
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.wire.http.messages import Response
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+from sextant._shared.wire.tls import ServerTLS
+from sextant._systems.kubernetes.apiserver.pki.cluster import ClusterPKI
 
 pytestmark = pytest.mark.slow
 

@@ -1,6 +1,0 @@
-"""Dockerfiles for projects that have none: Go, Java, Node.js and static sites."""
-
-from sextant._project.sources.languages.detection import generate_dockerfile
-from sextant._project.sources.languages.template import GeneratedDockerfile
-
-__all__ = ["GeneratedDockerfile", "generate_dockerfile"]

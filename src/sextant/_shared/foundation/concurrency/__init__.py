@@ -1,0 +1,1 @@
+"""Tasks, timers and limits on the event loop."""

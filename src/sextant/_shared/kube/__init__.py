@@ -1,0 +1,1 @@
+"""What the servers and the clients of Kubernetes' API share."""

@@ -1,0 +1,732 @@
+"""Operator: runs reconcile functions for custom resources and other kinds.
+
+Example::
+
+    app = Operator("greeter")
+
+    @app.reconciler(Greeting, owns=[DEPLOYMENTS])
+    async def reconcile(greeting: Greeting, ctx: Context[Greeting]) -> None: ...
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import itertools
+import logging
+import platform
+import re
+import signal
+import sys
+import threading
+import uuid
+import warnings
+from annotationlib import Format
+from argparse import Namespace
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Protocol, TypeVar, overload
+from urllib.parse import urlsplit
+
+from sextant._shared.foundation import logs
+from sextant._shared.foundation.clock import Clock
+from sextant._shared.foundation.component import Host
+from sextant._shared.foundation.concurrency.tasks import first_of
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.platform import signals
+from sextant._shared.foundation.registry import Factory
+from sextant._shared.kube.apimachinery.validation import dns1123_subdomain, qualified_name
+from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.cache.informer import EventHandler
+from sextant._shared.kube.client.controller import blocking, command_line
+from sextant._shared.kube.client.controller.custom import (
+    CustomResource,
+    Definition,
+    definition_of,
+    foreign,
+    merged_manifests,
+    resource_type,
+)
+from sextant._shared.kube.client.controller.daemons import Daemons
+from sextant._shared.kube.client.controller.deletions import Deletions
+from sextant._shared.kube.client.controller.deployment import deployment_manifests, rbac_rules
+from sextant._shared.kube.client.controller.filters import Criteria, Filter, label_selector, object_filter
+from sextant._shared.kube.client.controller.health import Health
+from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
+from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, Reconciler, reconciler_runner
+from sextant._shared.kube.client.controller.reconciliation import AnyKind, Context, OperatorDependencies
+from sextant._shared.kube.client.controller.runner import Keys, Result, Runner
+from sextant._shared.kube.client.controller.webhooks.configuration import Webhooks
+from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, Converter, conversion_path
+from sextant._shared.kube.client.controller.webhooks.local_conversion import local_conversion
+from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions, WebhookServer
+from sextant._shared.kube.client.discovery import Discovery
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.events import EventRecorder
+from sextant._shared.kube.client.generics import ObjectT
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.leaderelection import Candidacy, LeaderElector, LeaseSettings
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._shared.wire.http.proxies import is_loopback
+from sextant._shared.wire.http.server import HttpServer, TCPListener
+
+C = TypeVar("C", bound=CustomResource[Any, Any])
+F = TypeVar("F", bound=Callable[[Any, Any], Any])
+G = TypeVar("G", bound=Callable[[Any], None])
+H = TypeVar("H", bound=Callable[..., Any])
+ContextT = TypeVar("ContextT")
+ResultT = TypeVar("ResultT")
+Kind = type[CustomResource[Any, Any]] | ResourceType
+
+ReconcileFunction = Callable[[C, Context[C]], Awaitable[Result | None]]
+Cleanup = Callable[[C, Context[C]], Awaitable[None]]
+
+ESTABLISH_SECONDS = 30.0
+
+
+class NotEstablishedError(SextantError):
+    """A CRD did not become established in time. The message includes the server's reason."""
+
+
+class _Decorator(Protocol[ObjectT]):
+    """Registers a function whose first parameter accepts the objects of a typed resource."""
+
+    def __call__(
+        self, function: Callable[[ObjectT, ContextT], ResultT], /
+    ) -> Callable[[ObjectT, ContextT], ResultT]: ...
+
+
+class Operator:
+    """A set of reconcilers that run together, over shared caches and as one field manager.
+
+    It is also a component: ``start`` and ``stop`` run it inside a larger process. With ``leader_elect``, the
+    component reconciles only while it holds the Lease ``name`` in kube-system.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        client: RestClient | None = None,
+        *,
+        namespace: str = "",
+        rules: Sequence[JSONObject] = (),
+        leader_elect: bool = False,
+    ) -> None:
+        """Create an operator.
+
+        ``namespace`` limits its watches to one namespace. ``rules`` are extra RBAC rules for resources that the
+        reconcilers do not declare.
+        """
+        self.name = name
+        self._leader_elect = leader_elect
+        self._candidacy: Candidacy | None = None
+        self._client = client
+        self.namespace = namespace
+        self._rules = rules
+        self._registered: list[Reconciler] = []
+        self._daemons: list[Callback] = []
+        self._deletions: list[Callback] = []
+        self._startup: list[Callable[[Any], Any]] = []
+        self._shutdown: list[Callable[[Any], Any]] = []
+        self._health = Health(lambda: self.runners)
+        self._webhooks = Webhooks(name)
+        self._webhook_kinds: list[Definition] = []
+        self._informers: InformerFactory | None = None
+        self.runners: dict[str, Runner] = {}
+        self.daemons: list[Daemons] = []
+
+    @overload
+    def reconciler(
+        self,
+        kind: Kind,
+        *,
+        owns: Sequence[ResourceType[Any, Any]] = (),
+        watches: Sequence[tuple[ResourceType[Any, Any], Callable[[Any], Keys]]] = (),
+        when: Predicate = resource_version_changed,
+        concurrency: int = 1,
+        finalizer: str = "",
+        cleanup: Callable[[Any, Any], Any] | None = None,
+        prune: bool = False,
+        every: float = 0.0,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Filter | None = None,
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def reconciler(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        owns: Sequence[ResourceType[Any, Any]] = (),
+        watches: Sequence[tuple[ResourceType[Any, Any], Callable[[Any], Keys]]] = (),
+        when: Callable[[Any, Any], bool] = resource_version_changed,
+        concurrency: int = 1,
+        finalizer: str = "",
+        cleanup: Callable[[ObjectT, Any], Any] | None = None,
+        prune: bool = False,
+        every: float = 0.0,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def reconciler(
+        self,
+        kind: AnyKind,
+        *,
+        owns: Sequence[ResourceType[Any, Any]] = (),
+        watches: Sequence[tuple[ResourceType[Any, Any], Callable[[Any], Keys]]] = (),
+        when: Callable[[Any, Any], bool] = resource_version_changed,
+        concurrency: int = 1,
+        finalizer: str = "",
+        cleanup: Callable[[Any, Any], Any] | None = None,
+        prune: bool = False,
+        every: float = 0.0,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a reconcile function, async or plain, for a ``@crd`` class or for any other kind's ResourceType.
+
+        It is called when an object of the kind changes, when an object that it controls changes (``owns``), when
+        ``watches`` maps a changed object to it, and at the latest ``every`` seconds after its last success. The
+        operator's own status writes do not count as changes. With a ``finalizer``, ``cleanup`` runs before the object
+        is deleted. With ``prune``, a call that returns None deletes the objects of ``owns`` that it did not apply.
+        It is called only for objects that match ``labels``, ``annotations`` and ``where``.
+        """
+        if bool(finalizer) != (cleanup is not None):
+            raise ValueError("finalizer and cleanup belong together: one is given without the other; see on_delete")
+        if concurrency < 1 or every < 0:
+            raise ValueError(f"concurrency must be at least 1 and every not negative: got {concurrency} and {every}")
+        if finalizer:
+            _check_finalizer(finalizer, resource_type(kind))
+        if prune and not owns:
+            warnings.warn("prune=True has no effect without owns=[...], the kinds to prune", stacklevel=2)
+        subject = (*_model_of(kind), object_filter(labels, annotations, where))
+        owned = tuple(map(resource_type, owns))
+        watched = tuple((resource_type(resource), mapper) for resource, mapper in watches)
+
+        def register(function: F) -> F:
+            _check_signature(function)
+            if cleanup is not None:
+                _check_signature(cleanup)
+            self._registered.append(
+                Reconciler(*subject, function, owned, watched, when, concurrency, finalizer, cleanup, prune, every)
+            )
+            return function
+
+        return register
+
+    @overload
+    def timer(
+        self,
+        kind: Kind,
+        *,
+        every: float,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Filter | None = None,
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def timer(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        every: float,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def timer(
+        self,
+        kind: AnyKind,
+        *,
+        every: float,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a periodic function for a kind.
+
+        It is called when an object appears and then every ``every`` seconds, but not on changes.
+        """
+        if every <= 0:
+            raise ValueError(f"every must be a positive number of seconds: got {every}")
+        return self.reconciler(
+            kind, when=lambda old, _new: old is None, every=every, labels=labels, annotations=annotations, where=where
+        )
+
+    @overload
+    def daemon(
+        self, kind: Kind, *, labels: Criteria = "", annotations: Criteria = "", where: Filter | None = None
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def daemon(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def daemon(
+        self,
+        kind: AnyKind,
+        *,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a function that runs for each object for as long as it exists and matches the filters.
+
+        Its second argument is a ``DaemonContext``. After an exception it is started again, with back-off.
+        """
+        return _registrar(self._daemons, kind, object_filter(labels, annotations, where))
+
+    @overload
+    def on_delete(
+        self, kind: Kind, *, labels: Criteria = "", annotations: Criteria = "", where: Filter | None = None
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def on_delete(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def on_delete(
+        self,
+        kind: AnyKind,
+        *,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a function that is called with an object's last state once the object is gone.
+
+        There is no finalizer, so deletions that happen while the operator does not run are missed.
+        """
+        return _registrar(self._deletions, kind, object_filter(labels, annotations, where))
+
+    def on_startup(self, function: H) -> H:
+        """Register ``function(client)``, which every replica calls first. An exception ends the operator."""
+        _check_signature(function, 1, "one argument, the client")
+        self._startup.append(function)
+        return function
+
+    def on_shutdown(self, function: H) -> H:
+        """Register ``function(client)``, which is called last if the startup hooks have succeeded."""
+        _check_signature(function, 1, "one argument, the client")
+        self._shutdown.append(function)
+        return function
+
+    def health_check(self, function: H) -> H:
+        """Register ``function()``, which fails ``/healthz`` by raising an exception or returning False."""
+        _check_signature(function, 0, "no arguments")
+        self._health.checks.append(function)
+        return function
+
+    @overload
+    def validator(
+        self,
+        kind: Kind,
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Filter | None = None,
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def validator(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def validator(
+        self,
+        kind: AnyKind,
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a validating admission webhook, ``function(obj, request)``, which refuses with ``DeniedError``."""
+        filters = (object_filter(labels, annotations, where), label_selector(labels))
+        return self._admission(kind, operations, failure_policy, filters, is_mutating=False)
+
+    @overload
+    def mutator(
+        self,
+        kind: Kind,
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Filter | None = None,
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def mutator(
+        self,
+        kind: ResourceType[ObjectT, Any],
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[ObjectT], object] | None = None,
+    ) -> _Decorator[ObjectT]: ...
+
+    def mutator(
+        self,
+        kind: AnyKind,
+        *,
+        operations: Sequence[str] = ("CREATE", "UPDATE"),
+        failure_policy: str = "Fail",
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Callable[[Any], object] | None = None,
+    ) -> Any:
+        """Register a mutating admission webhook, ``function(obj, request)``, which changes the dict in place."""
+        filters = (object_filter(labels, annotations, where), label_selector(labels))
+        return self._admission(kind, operations, failure_policy, filters, is_mutating=True)
+
+    def _admission(
+        self,
+        kind: Kind,
+        operations: Sequence[str],
+        policy: str,
+        filters: tuple[Filter, JSONObject],
+        *,
+        is_mutating: bool,
+    ) -> Callable[[F], F]:
+        known = ("CREATE", "UPDATE") if is_mutating else ("CREATE", "UPDATE", "DELETE")
+        if not operations or not set(operations) <= set(known) or policy not in ("Fail", "Ignore"):
+            raise ValueError(
+                f"operations are of {known}, failure_policy Fail or Ignore: got {operations!r}, {policy!r}"
+            )
+        if problems := dns1123_subdomain(self.name):
+            raise ValueError(f"the operator's name {self.name!r} becomes part of its webhooks' names: {problems[0]}")
+        resource, hooks = resource_type(kind), self._webhooks.hooks
+        self._webhook_kinds += [] if isinstance(kind, ResourceType) else [definition_of(kind)]
+
+        def register(function: F) -> F:
+            _check_signature(function)
+            words = re.findall("[a-z0-9]+", getattr(function, "__name__", "").lower()[:50])
+            name = "-".join([*words, str(len(hooks))])
+            hooks.append(AdmissionHook(name, resource, function, is_mutating, tuple(operations), policy, *filters))
+            return function
+
+        return register
+
+    def converter(
+        self, source: type[CustomResource[Any, Any]], target: type[CustomResource[Any, Any]]
+    ) -> Callable[[G], G]:
+        """Register a plain ``function(obj)`` that changes a dict of version ``source`` into ``target``, in place."""
+        before, after = definition_of(source).resource, definition_of(target).resource
+        if before.group_resource != after.group_resource or before.version == after.version:
+            raise ValueError(f"{source.__name__} and {target.__name__} must be two versions of one kind")
+        self._webhook_kinds += [definition_of(source), definition_of(target)]
+
+        def register(function: G) -> G:
+            if inspect.iscoroutinefunction(function):
+                raise TypeError(f"{function!r} must be a plain function")
+            self._webhooks.converters.append(Converter(before, after, function))
+            return function
+
+        return register
+
+    @overload
+    def cached(self, kind: Kind, namespace: str = "") -> list[JSONObject]: ...
+
+    @overload
+    def cached(self, kind: ResourceType[ObjectT, Any], namespace: str = "") -> list[ObjectT]: ...
+
+    def cached(self, kind: AnyKind, namespace: str = "") -> list[Any]:
+        """Return the cached objects of a reconciled, owned or watched kind. They must not be modified.
+
+        Raises:
+            LookupError: the operator is not running, or does not watch the kind.
+
+        """
+        resource = resource_type(kind)
+        informer = self._informers.find(resource) if self._informers else None
+        if informer is None:
+            raise LookupError(f"{resource} are not cached: name them in a reconciler, its owns or its watches")
+        return list(informer.lister.list(namespace))
+
+    def manifests(self) -> list[JSONObject]:
+        """Return the CustomResourceDefinitions of the registered ``@crd`` classes."""
+        callbacks = (*self._registered, *self._daemons, *self._deletions)
+        definitions = [callback.definition for callback in callbacks if callback.kind]
+        definitions += self._webhook_kinds
+        converted = [
+            known.resource for known in definitions if known.resource.group_resource in self._webhooks.converted
+        ]
+        for source, target in itertools.permutations(converted, 2):
+            if source.group_resource == target.group_resource:
+                conversion_path(self._webhooks.converters, source.kind, source.api_version, target.api_version)
+        return merged_manifests(definitions)
+
+    def deployment_manifests(self, image: str, namespace: str = "default") -> list[JSONObject]:
+        """Return the service account, RBAC rules and Deployment that run the operator's ``image`` in ``namespace``."""
+        callbacks = (self._registered, self._daemons, self._deletions)
+        rules = [*rbac_rules(*callbacks), *self._rules]
+        cluster_scoped = rbac_rules(*callbacks, only_cluster_scoped=True)
+        return deployment_manifests(self.name, namespace, image, rules, self.namespace, self._webhooks, cluster_scoped)
+
+    def _definitions(self, target: JSONObject) -> list[JSONObject]:
+        return [self._webhooks.with_conversion(definition, target) for definition in self.manifests()]
+
+    @asynccontextmanager
+    async def serving(
+        self, client: RestClient, *, installs: bool = True, webhooks: WebhookOptions | None = None
+    ) -> AsyncIterator[None]:
+        """Run the startup hooks, serve the webhooks during the block, and then run the shutdown hooks.
+
+        With ``installs``, the operator's CRDs are applied before the block.
+        """
+        async with AsyncExitStack() as stack:
+            for hook in self._startup:
+                await blocking.call(hook, client)
+            for hook in self._shutdown:
+                stack.push_async_callback(blocking.call, hook, client)
+            if self._webhooks:
+                server = WebhookServer(self._webhooks, client, webhooks or WebhookOptions(), self.namespace)
+                await stack.enter_async_context(running({"webhooks": server}, clock=client.clock))
+                if installs and "url" in server.target:
+                    await stack.enter_async_context(local_conversion(client, self._webhooks, server.target))
+                if installs:
+                    await install_definitions(client, self._definitions(server.target), self.name)
+            elif installs:
+                await self.install(client)
+            self._health.is_ready = True
+            stack.callback(setattr, self._health, "is_ready", False)
+            yield
+
+    @property
+    def factory(self) -> Factory[Any, Any]:
+        """Return the factory for a ``controller/NAME`` entry point, to run the operator in the controller manager."""
+        return Factory("controller", self.name, dict, lambda _, deps: _Managed(self, deps["context"].client))
+
+    async def start(self, host: Host) -> None:
+        if self._client is None:
+            raise ValueError(f"operator {self.name!r} runs as a component: give it a client")
+        if self._webhooks:
+            raise ValueError(f"operator {self.name!r} has webhooks, which a component does not serve: use run()")
+        if self._startup or self._shutdown:
+            raise ValueError(f"operator {self.name!r} has hooks, which a component does not call: use run()")
+        await self.install(self._client)
+        if self._leader_elect:
+            self._candidacy = Candidacy(self._client, self.name, partial(self._run_installed, self._client))
+            await self._candidacy.start(host)
+        else:
+            host.spawn(self._run_installed(self._client), name=f"operator.{self.name}")
+
+    async def stop(self) -> None:
+        """Release the lease, if any. The host cancels the tasks; unfinished work is reconciled after the next start."""
+        if self._candidacy is not None:
+            await self._candidacy.stop()
+
+    def main(self, arguments: Sequence[str] | None = None) -> None:
+        """Run the operator's command line: ``run`` (the default), ``crds``, ``manifests`` or ``--help``."""
+        options = command_line.parse(self.name, sys.argv[1:] if arguments is None else arguments)
+        if options.command != "run":
+            documents = self._definitions(self._webhooks.in_cluster(options.namespace))
+            if options.command == "manifests":
+                documents += self.deployment_manifests(options.image, options.namespace)
+            sys.stdout.write(yamlio.dump_all(documents))
+            return
+        logs.configure()
+        logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
+        self.namespace = options.namespace or self.namespace
+        try:
+            asyncio.run(self._main(options))
+        except KeyboardInterrupt, asyncio.CancelledError:
+            return
+        except (SextantError, TransportError) as error:
+            sys.exit(f"error: {error}")
+
+    async def _main(self, options: Namespace) -> None:
+        paths = [options.kubeconfig] if options.kubeconfig else None
+        config = load_client_config(paths, options.context, allow_exec=True)
+        webhooks = WebhookOptions(
+            options.webhook_host, options.webhook_port, options.webhook_namespace, expires=options.expire_webhooks
+        )
+        if self._webhooks and is_loopback(webhooks.host) and not is_loopback(urlsplit(config.server).hostname or ""):
+            raise SextantError(f"{config.server} cannot reach webhooks at {webhooks.host}: give --webhook-host")
+        client = connect(config, user_agent=self.name)
+        identity = f"{platform.node()}_{uuid.uuid4()}"
+        lease = LeaseSettings(config.namespace or "default", self.name, identity) if options.leader_elect else None
+        if threading.current_thread() is threading.main_thread() and (task := asyncio.current_task()):
+            signals.add_handler(signal.SIGTERM, task.cancel)  # releases the lease
+        listener = TCPListener(options.health_host, options.health_port)
+        servers = {"health": HttpServer(self._health, [listener], clock=client.clock)} if options.health_port else {}
+        try:
+            async with running(servers, clock=client.clock):
+                await self.run(client, lease=lease, installs=not options.no_install_crds, webhooks=webhooks)
+        finally:
+            await client.close()
+
+    async def run(
+        self,
+        client: RestClient,
+        *,
+        lease: LeaseSettings | None = None,
+        installs: bool = True,
+        webhooks: WebhookOptions | None = None,
+    ) -> None:
+        """Run the operator until cancelled. With ``installs``, its CRDs are installed first.
+
+        With a ``lease``, it reconciles only while it is the elected leader.
+        """
+        async with self.serving(client, installs=installs, webhooks=webhooks):
+            if lease is None:
+                await self._run_installed(client)
+                return
+            async with LeaderElector(client, lease).leading():
+                await self._run_installed(client)
+
+    async def install(self, client: RestClient) -> None:
+        """Apply the operator's CRDs and wait until they are established."""
+        await install_definitions(client, self.manifests(), self.name)
+
+    async def _run_installed(self, client: RestClient) -> None:
+        await self.run_reconcilers(InformerFactory(client), client.clock)
+
+    async def run_reconcilers(
+        self, informers: InformerFactory, delays: Clock, wall_clock: Callable[[], float] | None = None
+    ) -> None:
+        """Run the informers and reconcilers until cancelled.
+
+        ``delays`` is the clock for requeues and backoff. ``wall_clock`` replaces the client's clock in ``ctx.now``.
+        """
+        client, self._informers = informers.client, informers
+        recorder = EventRecorder(client, self.name)
+        dependencies = OperatorDependencies(
+            self.name, client, informers, Discovery(client), recorder, namespace=self.namespace, wall_clock=wall_clock
+        )
+        pruning = [reconciler for reconciler in self._registered if reconciler.prune]
+        dependencies.pruned = frozenset(
+            (reconciler.definition.resource, child) for reconciler in pruning for child in reconciler.owns
+        )
+        kinds: dict[ResourceType, ReconciledKind] = {}
+        runners: dict[str, Runner] = {}
+
+        def kind_of(callback: Callback) -> ReconciledKind:
+            if (resource := callback.definition.resource) not in kinds:
+                kinds[resource] = ReconciledKind(informers.informer(resource, self.namespace))
+            return kinds[resource]
+
+        for callback in (*self._registered, *self._deletions):
+            name = callback.definition.resource.kind
+            name = f"{name}-{len(runners)}" if name in runners else name
+            if isinstance(callback, Reconciler):
+                runners[name] = reconciler_runner(name, callback, dependencies, kind_of(callback), delays)
+            else:
+                runners[name] = Deletions(name, callback, dependencies, kind_of(callback), delays).runner
+        self.runners = runners
+        self.daemons = [Daemons(callback, dependencies, kind_of(callback), delays) for callback in self._daemons]
+        for informer in informers.all():
+            informer.add_handler(EventHandler(on_delete=partial(dependencies.forget, informer.resource)))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(informers.run(), name=f"{self.name}.informers")
+            group.create_task(recorder.run(), name=f"{self.name}.events")
+            for informer in informers.all():  # any function may read any cache; a kind that is refused may never list
+                await first_of(informer.wait_synced(), informer.reflector.refused.wait())
+            for runner in self.runners.values():
+                group.create_task(runner.run(), name=f"{self.name}.{runner.name}")
+            for daemons in self.daemons:
+                group.create_task(daemons.run(), name=f"{self.name}.daemons")
+
+
+def _model_of(kind: Kind) -> tuple[type[Any] | None, Definition]:
+    resource = resource_type(kind)
+    return (None, foreign(resource)) if isinstance(kind, ResourceType) else (kind, definition_of(kind))
+
+
+def _registrar(callbacks: list[Callback], kind: Kind, matches: Filter) -> Callable[[F], F]:
+    model, definition = _model_of(kind)
+
+    def register(function: F) -> F:
+        _check_signature(function)
+        callbacks.append(Callback(model, definition, matches, function))
+        return function
+
+    return register
+
+
+def _check_finalizer(name: str, resource: ResourceType) -> None:
+    """Refuse a finalizer that the API server would refuse on every object of the kind."""
+    if problems := qualified_name(name):
+        raise ValueError(f"finalizer {name!r}: {problems[0]}")
+    if "/" not in name and resource.group in ("", "apps", "batch"):
+        raise ValueError(f"finalizer {name!r}: on a {resource.kind} it needs a domain, as in 'example.com/{name}'")
+
+
+def _check_signature(
+    function: Callable[..., Any], count: int = 2, expected: str = "two arguments, the object and the context"
+) -> None:
+    try:
+        inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF).bind(*[None] * count)
+    except TypeError as error:
+        raise TypeError(f"{function!r} must take {expected}: {error}") from None
+
+
+@dataclass(frozen=True, slots=True)
+class _Managed:
+    """Adapts an operator to the controller manager's Controller interface."""
+
+    operator: Operator
+    client: RestClient
+
+    async def run(self) -> None:
+        await self.operator.run(self.client)
+
+
+async def install_definitions(client: RestClient, definitions: Sequence[JSONObject], field_manager: str) -> None:
+    """Apply CustomResourceDefinitions and wait until the server serves them."""
+    for manifest in definitions:
+        await client.apply(CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=field_manager, force=True)
+    for manifest in definitions:
+        await _established(client, manifest["metadata"]["name"])
+
+
+async def _established(client: RestClient, name: str) -> None:
+    deadline = client.clock.monotonic() + ESTABLISH_SECONDS
+    while True:
+        definition = await client.get(CUSTOMRESOURCEDEFINITIONS, name)
+        found = {entry["type"]: entry for entry in (definition.get("status") or {}).get("conditions") or ()}
+        if found.get("Established", {}).get("status") == "True":
+            return
+        if client.clock.monotonic() > deadline:
+            reasons = "; ".join(entry.get("message", "") for entry in found.values() if entry["status"] == "False")
+            raise NotEstablishedError(f"{name} is not established after {ESTABLISH_SECONDS:g} s: {reasons}")
+        await client.clock.sleep(0.05)

@@ -1,0 +1,49 @@
+"""The metrics of API clients and work queues, under client-go's names."""
+
+from collections.abc import Hashable
+from typing import Final
+
+from sextant._shared.foundation.clock import Clock
+from sextant._shared.foundation.instruments import PROCESS, exponential_buckets
+
+_BOUNDS: Final = exponential_buckets(1e-4, 10, 6)
+REQUESTS: Final = PROCESS.counter("rest_client_requests_total", "Requests to the API server.", "code", "method")
+REQUEST_SECONDS: Final = PROCESS.histogram(
+    "rest_client_request_duration_seconds",
+    "Time of a request.",
+    (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60),
+    "verb",
+)
+_ADDS: Final = PROCESS.counter("workqueue_adds_total", "Keys added.", "name")
+_RETRIES: Final = PROCESS.counter("workqueue_retries_total", "Keys added again after a failure.", "name")
+_DEPTH: Final = PROCESS.gauge("workqueue_depth", "Keys that wait.", "name")
+_WAITED: Final = PROCESS.histogram("workqueue_queue_duration_seconds", "Time that a key waited.", _BOUNDS, "name")
+_WORKED: Final = PROCESS.histogram("workqueue_work_duration_seconds", "Time of the work on a key.", _BOUNDS, "name")
+
+
+class QueueMetrics:
+    """The metrics of one work queue."""
+
+    def __init__(self, name: str, clock: Clock) -> None:
+        self._name = name
+        self._now = clock.monotonic
+        self._added: dict[Hashable, float] = {}
+        self._taken: dict[Hashable, float] = {}
+
+    def added(self, key: Hashable) -> None:
+        if key not in self._added:
+            self._added[key] = self._now()
+            _ADDS.inc(self._name)
+            _DEPTH.set(len(self._added), self._name)
+
+    def retried(self) -> None:
+        _RETRIES.inc(self._name)
+
+    def taken(self, key: Hashable) -> None:
+        now = self._taken[key] = self._now()
+        _WAITED.observe(now - self._added.pop(key, now), self._name)
+        _DEPTH.set(len(self._added), self._name)
+
+    def done(self, key: Hashable) -> None:
+        if key in self._taken:
+            _WORKED.observe(self._now() - self._taken.pop(key), self._name)

@@ -1,0 +1,1 @@
+"""Shared networking for components, built on ``wire``: addresses, TLS, authentication and compression."""

@@ -1,0 +1,1 @@
+"""The container runtime, and Docker's Engine API on top of it."""

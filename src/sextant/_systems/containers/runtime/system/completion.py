@@ -1,0 +1,32 @@
+"""Finishing a call's work after its client has gone: half a start or stop is worse than one that nobody waits for."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from sextant._shared.foundation.component import Host
+
+T = TypeVar("T")
+
+logger = logging.getLogger("sextant.runtime.cri")
+
+
+async def complete(host: Host, work: Awaitable[T], name: str) -> T:
+    """Run ``work`` to completion even if the caller is cancelled."""
+    result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+
+    async def run() -> None:
+        try:
+            value = await work
+        except Exception as problem:
+            if result.done():
+                logger.exception("%s failed after its client had gone", name)
+            else:
+                result.set_exception(problem)
+        else:
+            if not result.done():
+                result.set_result(value)
+
+    host.spawn(run(), name=name)
+    return await result

@@ -1,0 +1,4 @@
+"""The scheduler: queue, vectorized scheduling cycle, plug-ins and explanations.
+
+Upstream counterpart: kube-scheduler.
+"""

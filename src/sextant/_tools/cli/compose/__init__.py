@@ -1,0 +1,1 @@
+"""The verbs and flags of ``sextant compose`` and of the ``docker`` link. ``compose`` carries them out."""

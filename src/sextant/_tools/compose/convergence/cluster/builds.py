@@ -1,0 +1,67 @@
+"""Builds the images of a project of containers, with the builder and under the names that its workloads have."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sextant._cluster.images import open_build_cache
+from sextant._cluster.layout import Layout
+from sextant._shared.images.remote.access import user_access
+from sextant._shared.kube.client.kubeconfig import load
+from sextant._shared.kube.kinds.projects import resource_name
+from sextant._tools.compose.builder import Building, ServiceBuilder
+from sextant._tools.compose.cluster.reading import service_options
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.convergence.cluster.sessions import in_session
+from sextant._tools.compose.definition import Definition
+from sextant._tools.compose.engine.project import Project
+from sextant._tools.project.builds.release import Release, read_project
+from sextant._tools.project.builds.updates import UpdateRecorder
+from sextant._tools.project.deploying.target import Target
+
+_BUILD_KEYS = ("build", "image", "platform", "pull_policy")
+
+
+@in_session
+async def build_images(session: Session, services: Sequence[str], *, is_forced: bool) -> None:
+    assert session.definition is not None
+    definition = _only_builds(session.definition)
+    target = _target(session.layout, session.place[1])
+    names = list(dict.fromkeys([*definition.build_contexts(services), *services]))
+    options = service_options(session, lambda: definition, names)
+    cache = open_build_cache(session.layout, user_access(), session.output.build_progress)
+    with contextlib.ExitStack() as reservation:
+        if session.record and not session.record.instead_of:  # other projects of its namespace may want its names
+            from sextant._tools.project.pipeline.placement import running
+
+            reservation.enter_context(running(options, cache))
+        release = Release(await read_project(options, target.namespace), {}, {})
+        for warning in release.project.contents.compose.warnings:
+            if warning.is_about("build"):
+                session.output.warn(warning.text)
+        policy = Building.ALWAYS if is_forced else Building.MISSING
+        updates = UpdateRecorder(session.client, options, target.namespace)
+        await ServiceBuilder(options, target, cache, policy, session.output.event, updates).build(release, None, ())
+
+
+def remove_earlier_builds(project: Project, services: Sequence[str]) -> None:
+    """Remove unused images. The latest ones stay, as they have Compose's names too."""
+    assert project.place, "it has been built"
+    target = _target(project.layout, project.place[1])
+    asyncio.run(target.remove_unused_images(list(map(resource_name, services)), keep=()))
+
+
+def _target(layout: Layout, namespace: str) -> Target:
+    return Target(layout, load([layout.kubeconfig]).client_config(), namespace)
+
+
+def _only_builds(definition: Definition) -> Definition:
+    """Leave out how the services run, of which a workload could not have all."""
+    services = {
+        name: {key: entry[key] for key in _BUILD_KEYS if key in entry}
+        for name, entry in definition.services.items()
+        if "provider" not in entry
+    }
+    document = definition.model.document | {"services": services, "networks": {}}
+    return replace(definition, model=replace(definition.model, document=document, warnings=[]))

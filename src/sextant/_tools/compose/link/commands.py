@@ -1,0 +1,17 @@
+"""Makes a command of a coroutine that needs the API server, and no project."""
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.dispatch import run_in_session
+from sextant._tools.compose.settings import Command, Options, Settings
+
+
+def session_command(
+    options: type[Options], work: Callable[[Session, Options], Coroutine[Any, Any, int | None]]
+) -> Command[Options]:
+    def run(settings: Settings, given: Options) -> int | None:
+        return run_in_session(settings, lambda session: work(session, given))
+
+    return Command(options, run)

@@ -1,0 +1,74 @@
+"""Limits a request to Prometheus' API to some namespaces: like prom-label-proxy, it adds a matcher to each selector."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Final
+
+import orjson
+
+from sextant._shared.kube.apimachinery.meta import parse_rfc3339
+from sextant._shared.kube.apimachinery.status import failure
+from sextant._shared.promlib.model.labels import Matcher, MatchOp
+from sextant._systems.prometheus.model.namespace_labels import NAMESPACE_LABELS, namespace_label
+from sextant._systems.prometheus.promql.syntax.ast import Call, VectorSelector, walk
+from sextant._systems.prometheus.promql.syntax.errors import ParseError
+from sextant._systems.prometheus.promql.syntax.parser import parse
+from sextant._systems.prometheus.promql.syntax.rewriting import each_selector
+
+_PASSED: Final = frozenset({"time", "start", "end", "step", "timeout", "limit"})
+_MAX_CHARACTERS: Final = 1 << 16
+
+
+def takes_query(path: str) -> bool:
+    """Whether a path evaluates the parameter ``query``. The others select series by ``match[]``."""
+    return path.startswith("/api/v1/query") or path == "/api/v1/explain_query"
+
+
+def scoped_parameters(
+    path: str, parameters: list[tuple[str, str]], namespaces: Collection[str] | None
+) -> list[tuple[str, str]]:
+    """Return the parameters that read only series of ``namespaces``, or of any namespace if that is None.
+
+    Raises:
+        StatusError: the request cannot be limited, or its PromQL is invalid.
+
+    """
+    if path in ("/api/v1/rules", "/api/v1/metadata"):
+        raise failure(403, "Forbidden", f"{path} requires the right to list pods in all namespaces")
+    if sum(len(value) for _, value in parameters) > _MAX_CHARACTERS:
+        raise failure(400, "BadRequest", f"a query may have {_MAX_CHARACTERS} characters")
+    name = "query" if takes_query(path) else "match[]"
+    expressions = [value for key, value in parameters if key == name]
+    if not expressions and name == "match[]":
+        expressions = [f'{{{label}!=""}}' for label in NAMESPACE_LABELS]
+    allowed = ".+" if namespaces is None else "|".join(namespaces)  # a namespace's name has no special characters
+    passed = [(key, value) for key, value in parameters if key in _PASSED]
+    return passed + [(name, _scoped(expression, allowed)) for expression in expressions]
+
+
+def scoped_alerts(body: bytes, namespaces: Collection[str] | None, created: Mapping[str, int] | None = None) -> bytes:
+    """Return an answer of ``/api/v1/alerts`` with only the alerts about ``namespaces`` since they were ``created``."""
+    answer = orjson.loads(body)
+    owners = ((alert, alert["labels"].get("namespace")) for alert in answer["data"]["alerts"] or ())
+    alerts = [alert for alert, owner in owners if owner and (namespaces is None or owner in namespaces)]
+    if created:
+        alerts = [
+            alert
+            for alert in alerts
+            if parse_rfc3339(alert["activeAt"]) >= created.get(alert["labels"]["namespace"], 0)
+        ]
+    return orjson.dumps({"status": "success", "data": {"alerts": alerts}})
+
+
+def _scoped(query: str, allowed: str) -> str:
+    def limited(selector: VectorSelector) -> VectorSelector:
+        label = namespace_label(selector.matchers)
+        return replace(selector, matchers=(*selector.matchers, Matcher(label, MatchOp.REGEX, allowed)))
+
+    try:
+        expression = parse(query)
+    except ParseError as error:
+        raise failure(400, "BadRequest", str(error)) from error
+    if any(isinstance(node, Call) and node.function.name == "info" for node in walk(expression)):
+        raise failure(403, "Forbidden", "info() reads series that the query does not name")
+    return str(each_selector(expression, limited))

@@ -1,0 +1,93 @@
+"""The built-in rules in order of precedence: of two findings about one object, the earlier may explain the later."""
+
+from importlib import import_module
+
+from sextant._tools.diagnosis.causes import (
+    connections,
+    databases,
+    healthchecks,
+    images,
+    left_out,
+    logins,
+    mounts,
+    ports,
+    requests,
+    states,
+    variables,
+)
+from sextant._tools.diagnosis.rule import Rule, Trait
+
+
+def _rule(name: str, traits: Trait = Trait.NONE, *, is_fallback: bool = False, is_advisory: bool = False) -> Rule:
+    """Return the rule of the module in ``rules`` that has its name."""
+    module = import_module(f"sextant._tools.diagnosis.rules.{name.replace('-', '_')}")
+    return Rule(name, module.check, is_fallback, is_advisory, traits)
+
+
+BUILTIN_RULES = (
+    _rule("node-health", traits=Trait.NOTED),
+    _rule("service-network"),
+    _rule("api-extension"),
+    _rule("outdated-pod", traits=Trait.NO_UNDO),
+    _rule("pod-creation"),
+    _rule("missing-reference"),
+    _rule("volume-claim"),
+    _rule("finalizer", traits=Trait.NOTED),
+    _rule("scheduling", traits=Trait.NOTED | Trait.SERVING),
+    _rule("image-pull"),
+    _rule("sub-path"),
+    _rule("line-ends"),
+    _rule("env-file"),
+    _rule("variable-reference"),
+    Rule("compose-left-out", left_out.check),
+    Rule("compose-image", images.check),
+    Rule("compose-mount", mounts.check),
+    Rule("compose-variable", variables.check),
+    Rule("compose-database", databases.check, traits=Trait.MAY_BE_REMOTE),
+    Rule("login", logins.check, traits=Trait.NOTED | Trait.SERVING),
+    Rule("compose-request", requests.check),
+    _rule("container-start", traits=Trait.UNEXPLAINED),
+    _rule("pod-setup"),
+    _rule("pod-stopped"),
+    _rule("out-of-memory"),
+    _rule("killed-process"),
+    _rule("rbac"),
+    _rule("network-policy", traits=Trait.NOTED),
+    _rule("proxy-config"),
+    _rule("mesh-policy"),
+    _rule("fault-injection"),
+    _rule("client-address"),
+    _rule("stale-configuration"),
+    _rule("host-name"),
+    _rule("client-port", traits=Trait.NOTED),
+    Rule("compose-connection", connections.check, traits=Trait.MAY_BE_REMOTE),
+    _rule("dependency-cycle"),
+    _rule("probe", traits=Trait.SYMPTOM | Trait.NOTED | Trait.SERVING),
+    _rule("crash", traits=Trait.APPLICATION),
+    _rule("init-container", traits=Trait.UNEXPLAINED | Trait.NOTED),
+    _rule("job", traits=Trait.UNEXPLAINED | Trait.NOTED),
+    _rule("service-selector", traits=Trait.NOTED),
+    _rule("service-port"),
+    _rule("service-endpoints"),
+    _rule("route-backend"),
+    _rule("backend-tls"),
+    _rule("route-conflict"),
+    _rule("route-admission"),
+    _rule("gateway"),
+    _rule("ingress"),
+    _rule("autoscaler", is_advisory=True, traits=Trait.NOTED | Trait.SERVING),
+    _rule("idle-workload", traits=Trait.NOTED | Trait.NO_UNDO),
+    _rule("load-balancer", is_advisory=True),
+    _rule("disruption-budget", is_advisory=True),
+    _rule("argo-application"),
+    _rule("custom-resource"),
+    _rule("logged-error", is_fallback=True, traits=Trait.SYMPTOM),
+    Rule("compose-port", ports.check, traits=Trait.MAY_WAIT),
+    Rule("compose-healthcheck", healthchecks.check, traits=Trait.MAY_WAIT),
+    Rule("compose-state", states.check, traits=Trait.NOTED | Trait.WAITS),
+    _rule("stalled", is_fallback=True, traits=Trait.UNEXPLAINED),
+    _rule("failing-span", traits=Trait.SYMPTOM),
+    _rule("alert"),
+    _rule("route-overlap", is_advisory=True),
+    _rule("refused-port", is_advisory=True),
+)

@@ -1,0 +1,120 @@
+"""Formats the findings of a diagnosis for a terminal."""
+
+from collections.abc import Iterator, Sequence
+
+import click
+from msgspec.structs import replace
+
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.flows import SIMULATED
+from sextant._tools.diagnosis.apps import PROJECT_KIND, owners
+from sextant._tools.diagnosis.engine import have_logs_timed_out, starting_pods
+from sextant._tools.diagnosis.findings import Fact, Finding, ObjectRef
+from sextant._tools.diagnosis.leads import CHANGE_NOTE
+from sextant._tools.diagnosis.snapshot import Snapshot, group
+from sextant._tools.diagnosis.wording import listing, printable, shorten
+
+_MAX_NOTES = 8
+
+
+def format_findings(findings: list[Finding]) -> Iterator[str]:
+    """Yield a paragraph for each root cause, which includes a line for each of its symptoms."""
+    for index, finding in enumerate(findings):
+        if finding.caused_by:
+            yield from _field("leads to", f"{finding.service or finding.object}: {finding.cause}")
+        else:
+            label = click.style(finding.severity, fg="red" if finding.severity == "error" else "yellow", bold=True)
+            yield f"{chr(10) if index else ''}{label}: {printable(f'{_subject(finding)}: {finding.cause}')}"
+            yield from _timeline(finding.timeline)
+            for evidence in finding.evidence:
+                yield from _field(evidence.source, evidence.text)
+            if finding.affected_services:
+                yield from _field("affects", listing(finding.affected_services, 8))
+            elif finding.affected and not finding.service:
+                yield from _field("affects", _affected(finding))
+            yield from _field("next", finding.next_step)
+
+
+def format_verdict(snapshot: Snapshot, target: ObjectRef | str | None = None, notes: Sequence[Finding] = ()) -> str:
+    """Return the headline of a diagnosis without findings. It claims no more than was checked."""
+    place = f"in namespace {snapshot.namespace}" if snapshot.namespace else "in the cluster"
+    scope = printable(f"with {_target_name(snapshot, target)}" if target else place)
+    if not snapshot.has_read("Pod", snapshot.namespace):
+        return f"Cannot tell whether anything is wrong {scope}: the pods could not be read."
+    if have_logs_timed_out(snapshot, target):
+        return f"Cannot tell whether anything is wrong {scope}: reading the logs timed out."
+    verdict = f"Found nothing wrong {scope}."
+    if any(note.rule != CHANGE_NOTE for note in notes):
+        verdict = f"Found no error {scope}, but see the {'note' if len(notes) == 1 else 'notes'} below."
+    if starting := starting_pods(snapshot, target):
+        verdict += f" Pods still starting: {len(starting)}."
+    if snapshot.unreadable:
+        verdict += printable(f" Not checked: {listing(gap.source for gap in snapshot.unreadable)}.")
+    return verdict
+
+
+def format_unreadable(snapshot: Snapshot) -> Iterator[str]:
+    """Yield a line for each reason for which something was not checked."""
+    reasons = group(
+        ("forbidden" if "forbidden" in gap.reason else gap.reason, gap.source) for gap in snapshot.unreadable
+    )
+    for reason, sources in reasons.items():
+        yield printable(f"not checked: {listing(sources, 8)} ({shorten(reason)})")
+
+
+def format_missing_flows(snapshot: Snapshot) -> Iterator[str]:
+    """Yield a line for each of the first gaps in the flows. A simulated node has no connections to miss."""
+    is_unread = any(gap.source == "flows" for gap in snapshot.unreadable)
+    gaps = ["the flows could not be read" if is_unread else "there are no flows from this cluster"]
+    if report := snapshot.flows:
+        real = tuple(gap for gap in report.unrecorded if gap.reason != SIMULATED)
+        existing = set(map(meta.uid, snapshot.all("Pod")))
+        late = tuple(pod for pod in report.late if pod.uid in existing)
+        gaps = list(replace(report, unrecorded=real, late=late).gaps())
+    for gap in gaps[:3]:
+        yield printable(f"failed calls are inferred from logs: {gap}")
+
+
+def format_notes(notes: list[Finding]) -> Iterator[str]:
+    """Yield a short paragraph for each of the first notes."""
+    for note in notes[:_MAX_NOTES]:
+        yield printable(f"note: {_subject(note)}: {note.cause}")
+        yield from _timeline(note.timeline)
+        for evidence in note.evidence:
+            yield from _field(evidence.source, evidence.text)
+    if len(notes) > _MAX_NOTES:
+        yield f"note: -o json lists {len(notes) - _MAX_NOTES} more"
+
+
+def _subject(finding: Finding) -> str:
+    if finding.service:
+        return f"service {finding.service} of {finding.project}" if finding.project else f"container {finding.service}"
+    return f"{finding.object} in {finding.object.namespace}" if finding.object.namespace else str(finding.object)
+
+
+def _target_name(snapshot: Snapshot, target: ObjectRef | str) -> str:
+    if isinstance(target, str):
+        return target
+    if service := snapshot.derived(owners).get(target):
+        return f"the {'service' if service.is_compose else 'container'} {service}"
+    return f"the project {target.name}" if target.kind == PROJECT_KIND else str(target)
+
+
+def _timeline(facts: Sequence[Fact]) -> Iterator[str]:
+    """Yield a line for each fact, with its time in UTC. A date is stated where it is not that of the last."""
+    stamps = [meta.rfc3339(fact.time) for fact in facts]
+    times = (stamp.removeprefix(stamps[-1][:11]) for stamp in stamps)
+    if facts:
+        yield from _field("in order", "\n".join(f"{time} {fact.text}" for time, fact in zip(times, facts, strict=True)))
+
+
+def _field(label: str, text: str) -> Iterator[str]:
+    for index, line in enumerate(text.split("\n")):
+        yield f"  {'' if index else f'{label}:':<12}{printable(line)}"
+
+
+def _affected(finding: Finding) -> str:
+    pods = [ref for ref in finding.affected if ref.kind == "Pod"]
+    others = [str(ref) for ref in finding.affected if ref.kind not in ("Pod", "ReplicaSet", "ControllerRevision")]
+    names = [*others, *([f"{len(pods)} pods"] if len(pods) > 1 else map(str, pods))]
+    return listing(names or finding.affected, 8)

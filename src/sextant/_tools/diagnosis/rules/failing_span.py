@@ -1,0 +1,75 @@
+"""An operation's requests fail at a notable or rising rate, and their traces show where the failure began."""
+
+from collections.abc import Iterator, Mapping
+
+from sextant._shared.kube.apimachinery import meta
+from sextant._tools.diagnosis.calls import Resolver
+from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.outcomes import REPETITIONS, is_failing, rate_text
+from sextant._tools.diagnosis.pods import containers, is_live, workload
+from sextant._tools.diagnosis.snapshot import FailingSpan, Snapshot, group
+from sextant._tools.diagnosis.wording import shorten
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    resolver = Resolver(snapshot)
+    current = (span for span in snapshot.spans if not _is_past_pull(snapshot, span))
+    for (ref, operation), spans in group(
+        ((_source(snapshot, span.resource), span.operation), span) for span in current
+    ).items():
+        span = spans[0]
+        failures = [has_failed for _, has_failed in span.outcomes]
+        if ref is None or (failures and not is_failing(failures)):
+            continue
+        if not span.callers and span.attributes.get("span.kind") == "client" and len(spans) < REPETITIONS:
+            continue  # a call outside any request, such as a first attempt at the start
+        share = rate_text(failures) if failures else span.rate
+        rate = share and f"{span.entry[1]} of {span.entry[0]} failed in {share}"
+        statement = span.attributes.get("db.query.text") or span.attributes.get("db.statement")
+        facts = (rate or f"failed traces that begin here: {len(spans)}", statement and shorten(statement, 300))
+        peer = next(filter(None, map(span.attributes.get, ("server.address", "net.peer.name", "peer.service"))), "")
+        called = (
+            resolver.resolve(peer, ref.namespace)[0] if peer and span.attributes.get("span.kind") == "client" else None
+        )
+        callers = filter(None, (_source(snapshot, caller) for caller in span.callers))
+        yield Finding(
+            ref,
+            shorten(
+                f"requests fail in {operation} of {span.service}: {span.message or 'the span has an error status'}", 300
+            ),
+            f"Open trace {span.trace_id}.",
+            (Evidence("span", "\n".join(filter(None, facts)), ref, trace_id=span.trace_id),),
+            tuple(callers),
+            "warning",
+            depends_on=(ref, *filter(None, [called])),
+            since=span.outcomes[failures.index(True)][0] if failures and not failures[0] else None,
+        )
+
+
+def _is_past_pull(snapshot: Snapshot, span: FailingSpan) -> bool:
+    """Whether a span is a node's pull for a pod that has its images by now, or is gone."""
+    is_pull = span.service == "kubelet" and span.operation.startswith("PullImage ")
+    return is_pull and span.attributes.get("k8s.object.uid") not in snapshot.derived(_pods_without_image)
+
+
+def _pods_without_image(snapshot: Snapshot) -> set[str]:
+    pods = filter(is_live, snapshot.all("Pod"))
+    reasons = ("ErrImagePull", "ImagePullBackOff")
+    return {meta.uid(pod) for pod in pods if any(one.waiting.get("reason") in reasons for one in containers(pod))}
+
+
+def _by_name(snapshot: Snapshot) -> dict[str, list[ObjectRef]]:
+    objects = (obj for kind in ("Deployment", "StatefulSet", "DaemonSet", "Service") for obj in snapshot.all(kind))
+    return group((meta.name(obj), ObjectRef.of(obj)) for obj in objects)
+
+
+def _source(snapshot: Snapshot, resource: Mapping[str, str]) -> ObjectRef | None:
+    """Return the workload that a span's resource attributes describe; None if its pod has been replaced since."""
+    namespace = resource.get("k8s.namespace.name", "")
+    name = resource.get("service.name", "")
+    if namespace and (pod_name := resource.get("k8s.pod.name")):
+        pod = snapshot.get("Pod", namespace, pod_name)
+        return workload(snapshot, pod) if pod else None
+    name, _, suffix = name.partition(".")  # the mesh's proxies call a service NAME.NAMESPACE
+    named = [ref for ref in snapshot.derived(_by_name).get(name, ()) if (namespace or suffix) in ("", ref.namespace)]
+    return named[0] if named else ObjectRef("TracedService", namespace, resource.get("service.name", ""))

@@ -1,0 +1,150 @@
+"""Follows a URL to the route and the Service that would serve it. Sends no request."""
+
+import re
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.kinds.hostports import LOOPBACK_NAMES, local_ports
+from sextant._tools.diagnosis.apps import apps
+from sextant._tools.diagnosis.calls import Resolver
+from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.pods import status_of
+from sextant._tools.diagnosis.services import Route, ingress_controllers, port_names, routes, service_port
+from sextant._tools.diagnosis.snapshot import Snapshot
+from sextant._tools.diagnosis.wording import listing, namesakes, near_misses
+
+_LOCAL_HOSTS = (*LOOPBACK_NAMES, "::1")
+
+
+class URLError(SextantError):
+    """The text is not a URL with a host."""
+
+
+@dataclass(frozen=True, slots=True)
+class URL:
+    """The parts of a URL that decide where a request goes."""
+
+    host: str
+    port: int | None
+    path: str
+
+    @classmethod
+    def parse(cls, text: str) -> "URL":
+        try:
+            parts = urlsplit(text)
+            port = parts.port or {"http": 80, "https": 443}.get(parts.scheme)
+        except ValueError as error:
+            raise URLError(f"{text!r} is not a URL: {error}") from error
+        if not parts.hostname:
+            raise URLError(f"{text!r} is not a URL: it has no host")
+        return cls(parts.hostname.rstrip("."), port, parts.path or "/")
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Where a URL leads. ``finding`` says why it leads nowhere."""
+
+    services: tuple[ObjectRef, ...] = ()
+    route: ObjectRef | None = None
+    finding: Finding | None = None
+
+
+def follow(snapshot: Snapshot, url: URL) -> Destination:
+    """Try routes that name the host, then Services by name, address or published port, then routes for any host."""
+    known = [route for route in snapshot.derived(routes) if snapshot.namespace in ("", meta.namespace(route.owner))]
+    exposed = [
+        route for route in known if route.owner["kind"] != "VirtualService" or route.owner["spec"].get("gateways")
+    ]
+    if named := [route for route in exposed if _serves(route, url.host)]:
+        return _through(named, url)
+    ref, _ = Resolver(snapshot).resolve(url.host, snapshot.namespace or "default")
+    if ref and "." not in url.host and not snapshot.namespace and not snapshot.find(ref):
+        ref = next((ObjectRef("Service", space, ref.name) for space in namesakes(snapshot, ref)), ref)
+    if ref:
+        return _to_service(snapshot, ref, url)
+    published = [service for service in snapshot.all("Service") if _is_published(service, url)]
+    any_host = [route for route in exposed if not route.hosts]
+    if published and not (any_host and published[0] in ingress_controllers(snapshot)):
+        return Destination(tuple(map(ObjectRef.of, published)))
+    if url.host in _LOCAL_HOSTS and not published:
+        for app in apps(snapshot):
+            if app.target_of(url.port):  # Docker's engine publishes ports itself
+                return Destination((app.ref, *map(ObjectRef.of, app.fronts)))
+    if any_host:
+        return _through(any_host, url)
+    if url.host in _LOCAL_HOSTS:
+        return Destination(finding=_unpublished(snapshot, url))
+    evidence = Evidence("spec", f"the routed hosts are: {listing(host for route in exposed for host in route.hosts)}")
+    cause = f"no Ingress, route or Service has the host {url.host}"
+    step = "Correct the URL, or add the host to an Ingress or a route."
+    return Destination(finding=Finding(ObjectRef("Host", "", url.host), cause, step, (evidence,)))
+
+
+def _serves(route: Route, host: str) -> bool:
+    own = meta.name(route.owner)
+    namespace = meta.namespace(route.owner)
+    if route.owner["kind"] == "Ingress" and host in (f"{own}.localhost", f"{own}.{namespace}.localhost"):
+        return True  # the addresses at which the bundled gateway publishes each Ingress
+    return any(host == name or (name.startswith("*.") and host.endswith(name[1:])) for name in route.hosts)
+
+
+def _unpublished(snapshot: Snapshot, url: URL) -> Finding:
+    ports = [f"{port} ({ObjectRef.of(one)})" for one in snapshot.all("Service") for port in _local_ports(one)]
+    ports += (f"{port.published} ({app})" for app in apps(snapshot) if app.state for port in app.ports)
+    scope = f" of namespace {snapshot.namespace}" if snapshot.namespace else ""
+    cause = f"no Service{scope} is published at port {url.port} of {url.host}"
+    step = "Correct the port. For a port-forward, name its Service or pod instead."
+    return Finding(ObjectRef("Host", "", url.host), cause, step, (Evidence("spec", f"published: {listing(ports)}"),))
+
+
+def _local_ports(service: JSONObject) -> list[int]:
+    try:
+        return list(local_ports(service).values())
+    except ValueError:  # the node publishes nothing for a malformed annotation
+        return []
+
+
+def _is_published(service: JSONObject, url: URL) -> bool:
+    if url.host in _LOCAL_HOSTS and url.port in _local_ports(service):
+        return True
+    balancers = (status_of(service).get("loadBalancer") or {}).get("ingress") or ()
+    if any(url.host in (entry.get("ip"), entry.get("hostname")) for entry in balancers):
+        return service_port(service, url.port) is not None
+    return any(port.get("nodePort", 0) == url.port for port in service["spec"].get("ports") or ())
+
+
+def _matches(route: Route, path: str) -> bool:
+    if route.is_exact:
+        return path == route.path
+    literal = re.split(r"[(*\[$^]|\.[*+]", route.path)[0]
+    if literal != route.path or route.owner["kind"] == "VirtualService":  # a pattern, or a prefix of characters
+        return path.startswith(literal)
+    return f"{path}/".startswith(f"{route.path.rstrip('/')}/")
+
+
+def _through(candidates: list[Route], url: URL) -> Destination:
+    matching = [route for route in candidates if _matches(route, url.path)]
+    if not matching:
+        owner = ObjectRef.of(candidates[0].owner)
+        paths = listing(f"{route.path} ({'Exact' if route.is_exact else 'Prefix'})" for route in candidates)
+        cause = f"no rule for {url.host} matches the path {url.path}"
+        step = "Add the path, or match it by prefix."
+        return Destination(route=owner, finding=Finding(owner, cause, step, (Evidence("spec", f"its paths: {paths}"),)))
+    best = max(matching, key=lambda route: (route.is_exact, len(route.path)))
+    services = (route.service for route in matching if route.owner is best.owner and route.path == best.path)
+    return Destination(tuple(services), ObjectRef.of(best.owner))
+
+
+def _to_service(snapshot: Snapshot, ref: ObjectRef, url: URL) -> Destination:
+    service = snapshot.find(ref)
+    finding = None
+    if snapshot.lacks("Service", ref.namespace, ref.name):
+        cause = f"Service {ref.name} does not exist in namespace {ref.namespace}"
+        finding = Finding(ref, cause, "Correct the URL, or create the Service.", near_misses(snapshot, ref))
+    elif service and service["spec"].get("clusterIP", "None") != "None" and not service_port(service, url.port):
+        evidence = Evidence("spec", f"its ports: {listing(port_names(service))}", ref)
+        finding = Finding(ref, f"the Service has no port {url.port}", "Use one of its ports in the URL.", (evidence,))
+    return Destination((ref,), finding=finding)

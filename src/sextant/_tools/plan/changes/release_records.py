@@ -1,0 +1,38 @@
+"""The Secrets and ConfigMaps in which Helm records a release. A damaged one raises PlanError."""
+
+import base64
+import gzip
+import re
+import zlib
+
+import orjson
+
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._tools.plan.model import PlanError
+
+_DAMAGED = "the release's record is damaged"
+
+
+def release_in(record: JSONObject, kind: str) -> JSONObject:
+    """Decode a record of this kind. Very old ones are not compressed."""
+    try:
+        content = base64.b64decode(record["data"]["release"])
+        if kind == "Secret":
+            content = base64.b64decode(content)
+        return dict(orjson.loads(content if content.startswith(b"{") else gzip.decompress(content)))
+    except (KeyError, TypeError, ValueError, OSError, EOFError, zlib.error) as error:
+        raise PlanError(_DAMAGED) from error
+
+
+def released_objects(record: JSONObject) -> list[JSONObject]:
+    """Return the objects of a release, with its hooks."""
+    release = release_in(record, record["kind"])
+    try:
+        texts = [release["manifest"], *(hook["manifest"] for hook in release.get("hooks") or ())]
+        parts = (part for text in texts for part in re.split(r"(?m)^---(?!-)", text))
+        documents = [one for part in parts if isinstance(one := yamlio.load(part, duplicates=[]), dict)]
+        objects = (item for document in documents for item in document.get("items") or [document])
+        return [obj for obj in objects if "apiVersion" in obj and "kind" in obj]
+    except (KeyError, TypeError, yamlio.YAMLError) as error:
+        raise PlanError(_DAMAGED) from error

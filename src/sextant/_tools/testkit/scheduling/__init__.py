@@ -1,0 +1,1 @@
+"""Test helpers for schedulers and their plug-ins: node and pod objects, and a placement checker."""

@@ -1,7 +1,0 @@
-"""The error of backups, and of the checks that snapshots share with them."""
-
-from sextant.foundation.errors import SextantError
-
-
-class BackupError(SextantError):
-    """A backup, restore or deletion of the cluster failed."""

@@ -1,4 +1,0 @@
-"""The TSDB's work on packed histograms and exemplars, whose layouts ``prometheus._columns.packed`` describes.
-
-All modules but ``tables`` are meant to be compiled by mypyc, and also run as they are.
-"""

@@ -1,4 +1,0 @@
-"""The CRI RuntimeService and ImageService. Messages are dictionaries, which ``sextant.cri`` serialises.
-
-Upstream counterpart: containerd's internal/cri/server.
-"""

@@ -1,6 +1,0 @@
-"""The scheduler cache in columnar form: NumPy arrays with one slot per node, which plug-ins read."""
-
-from sextant.scheduler.columns.sparse_sums import Numbers
-from sextant.scheduler.columns.table import FIRST_CAPACITY, PODS, Columns, CsiState, Mask, NodeSlot
-
-__all__ = ["FIRST_CAPACITY", "PODS", "Columns", "CsiState", "Mask", "NodeSlot", "Numbers"]

@@ -1,6 +1,0 @@
-"""The factory of ``oauth2client``."""
-
-from sextant.telemetry.component import Stability, extension
-from sextant.telemetry.extensions.oauth2client.extension import OAuth2Client, OAuth2Config
-
-FACTORY = extension("oauth2client", OAuth2Config, OAuth2Client, Stability.BETA)

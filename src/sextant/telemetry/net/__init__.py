@@ -1,1 +1,0 @@
-"""Shared networking for components, built on ``sextant.wire``: addresses, TLS, authentication and compression."""

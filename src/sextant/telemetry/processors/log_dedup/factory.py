@@ -1,7 +1,0 @@
-"""The factory of the processor ``log_dedup``."""
-
-from sextant.telemetry.component import Signal, Stability, processor
-from sextant.telemetry.processors.log_dedup.config import LogDedupConfig
-from sextant.telemetry.processors.log_dedup.processor import LogDedup
-
-FACTORY = processor("log_dedup", LogDedupConfig, LogDedup, {Signal.LOGS: Stability.ALPHA})

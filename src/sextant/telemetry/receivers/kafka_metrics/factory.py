@@ -1,6 +1,0 @@
-"""The factory of the receiver ``kafka_metrics``."""
-
-from sextant.telemetry.component import Signal, Stability, receiver
-from sextant.telemetry.receivers.kafka_metrics.receiver import KafkaMetrics, KafkaMetricsConfig
-
-FACTORY = receiver("kafka_metrics", KafkaMetricsConfig, KafkaMetrics, {Signal.METRICS: Stability.BETA})

@@ -1,6 +1,0 @@
-"""The factory of the receiver ``otlp_json_file``."""
-
-from sextant.telemetry.component import ALL_SIGNALS, Stability, receiver
-from sextant.telemetry.receivers.otlp_json_file.receiver import OTLPJSONFile, OTLPJSONFileConfig
-
-FACTORY = receiver("otlp_json_file", OTLPJSONFileConfig, OTLPJSONFile, dict.fromkeys(ALL_SIGNALS, Stability.ALPHA))

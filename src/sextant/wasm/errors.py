@@ -1,7 +1,0 @@
-"""The WebAssembly error type."""
-
-from sextant.foundation.errors import SextantError
-
-
-class WasmError(SextantError):
-    """A WebAssembly module failed to load, trapped, exceeded a limit or violated its ABI."""

@@ -1,0 +1,138 @@
+"""What stays, what is masked, and what the summary says."""
+
+import hashlib
+from typing import Any
+
+import pytest
+
+from sextant._systems.collector.component import Signal
+from sextant._systems.collector.confmap.decoding import InvalidError
+from sextant._systems.collector.processors.redaction.db_sanitizer import (
+    without_json_values,
+    without_memcached_values,
+    without_redis_values,
+    without_sql_values,
+)
+from sextant._systems.collector.processors.redaction.url_sanitizer import sanitized
+from sextant._tools.testkit.telemetry import Sink
+from sextant._tools.testkit.telemetry_data import items, payload, processor
+
+
+async def redacted(config: str, item: dict[str, Any], signal: Signal = Signal.TRACES) -> dict[str, Any]:
+    sink = Sink()
+    await processor("redaction", config, signal, sink).consume(payload(signal, [item]))
+    return items(sink.payloads[0])[0]
+
+
+CARD = "4111111111111111"
+
+
+@pytest.mark.parametrize(
+    ("config", "before", "after"),
+    [
+        ("{}", {"id": 1}, {}),
+        ("{allowed_keys: [id]}", {"id": 1, "name": "x"}, {"id": 1}),
+        ("{allow_all_keys: true}", {"id": 1, "name": "x"}, {"id": 1, "name": "x"}),
+        ("{ignored_keys: [id]}", {"id": 1, "name": "x"}, {"id": 1}),
+        ("{ignored_key_patterns: ['^i']}", {"id": 1, "name": "x"}, {"id": 1}),
+        ("{allow_all_keys: true, blocked_values: ['4[0-9]{15}']}", {"a": f"my {CARD}!"}, {"a": "my ****!"}),
+        ("{allow_all_keys: true, blocked_values: ['4[0-9]{15}']}", {"a": int(CARD)}, {"a": int(CARD)}),
+        (
+            "{allow_all_keys: true, redact_all_types: true, blocked_values: ['4[0-9]{15}']}",
+            {"a": int(CARD)},
+            {"a": "****"},
+        ),
+        ("{allow_all_keys: true, blocked_key_patterns: [token], masking_string: x}", {"a_token": 5}, {"a_token": "x"}),
+        (
+            "{allow_all_keys: true, blocked_values: [a], allowed_values: [ab]}",
+            {"x": "ab", "y": "a"},
+            {"x": "ab", "y": "****"},
+        ),
+        (
+            "{allow_all_keys: true, blocked_values: [b], hash_function: sha1}",
+            {"x": "abc"},
+            {"x": f"a{hashlib.sha1(b'b').hexdigest()}c"},
+        ),
+        (
+            "{allowed_keys: [a, b], blocked_values: [x], summary: debug, ignored_keys: [i]}",
+            {"a": "x", "b": "y", "z": 1, "c": 1, "i": 1},
+            {
+                "a": "****",
+                "b": "y",
+                "i": 1,
+                "redaction.redacted.keys": "c,z",
+                "redaction.redacted.count": 2,
+                "redaction.masked.keys": "a",
+                "redaction.masked.count": 1,
+                "redaction.ignored.count": 1,
+            },
+        ),
+        (
+            "{allow_all_keys: true, db_sanitizer: {sql: {enabled: true, attributes: [q]}}}",
+            {"db.system": "MySQL", "q": "SELECT 1", "r": "SELECT 1"},
+            {"db.system": "MySQL", "q": "SELECT ?", "r": "SELECT 1"},
+        ),
+    ],
+)
+async def test_attributes(config: str, before: dict[str, Any], after: dict[str, Any]) -> None:
+    assert (await redacted(config, {"attributes": before})).get("attributes", {}) == after
+
+
+async def test_span_names() -> None:
+    config = "{allow_all_keys: true, url_sanitizer: {enabled: true}, db_sanitizer: {sql: {enabled: true}}}"
+    assert (await redacted(config, {"name": "/users/123", "kind": 2}))["name"] == "/users/*"
+    assert (await redacted(config, {"name": "/123", "kind": 2}))["name"] == "/123"
+    assert (await redacted(config, {"name": "/users/123", "kind": 4}))["name"] == "/users/123"
+    query = {"name": "SELECT a FROM b WHERE c = 'd'", "kind": 3, "attributes": {"db.system.name": "postgresql"}}
+    assert (await redacted(config, query))["name"] == "SELECT a FROM b WHERE c = ?"
+
+
+async def test_bodies_of_log_records() -> None:
+    config = "{allow_all_keys: true, blocked_values: [secret], blocked_key_patterns: [pin], summary: debug}"
+    body = {"a": {"b": ["x", "my secret"], "pin": "12"}, "c": 1}
+    found = await redacted(config, {"body": body}, Signal.LOGS)
+    assert found["body"] == {"a": {"b": ["x", "my ****"], "pin": "****"}, "c": 1}
+    assert found["attributes"] == {"redaction.body.masked.keys": "a.b.[1],a.pin", "redaction.body.masked.count": 2}
+    assert (await redacted(config, {"body": "secret"}, Signal.LOGS))["body"] == "****"
+
+
+@pytest.mark.parametrize(
+    ("path", "clean"),
+    [
+        ("/api/users/123e4567-e89b-12d3-a456-426614174000", "/api/users/*"),
+        ("/api/v1/users/123/posts/456?id=1", "/api/v1/users/*/posts/*"),
+        ("/api/users", "/api/users"),
+        ("/a/xkcdqwrtzp", "/a/*"),
+        ("", ""),
+    ],
+)
+def test_paths(path: str, clean: str) -> None:
+    assert sanitized(path) == clean
+
+
+def test_statements() -> None:
+    assert without_sql_values("SELECT * FROM t1 WHERE a = 'x''y' AND b IN (1, 2.5) -- 7") == (
+        "SELECT * FROM t? WHERE a = ? AND b IN (?, ?) -- 7"
+    )
+    assert without_redis_values("SET user:1 top-secret\nGET user:1\nMSET a 1 b 2\nAUTH x") == (
+        "SET user:1 ?\nGET user:1\nMSET a ? b ?\nAUTH ?"
+    )
+    assert without_memcached_values("set mykey 0 60 5\r\nsecret\r\n") == "set mykey 0 60 5"
+    assert without_json_values('{"find": "users", "filter": {"n": [1, {"m": null}]}}') == (
+        '{"find":"?","filter":{"n":["?",{"m":"?"}]}}'
+    )
+    assert without_json_values("no json") == "no json"
+
+
+@pytest.mark.parametrize(
+    ("config", "problem"),
+    [
+        ("{hash_function: hmac-sha256}", "hmac_key must not be empty"),
+        ("{hash_function: hmac-sha512, hmac_key: short}", "must be at least 64 bytes long .* got 5 bytes"),
+        ("{hash_function: md5, masking_string: x}", "masking_string must not be set"),
+        ("{blocked_values: ['(']}", "failed to process block list"),
+    ],
+)
+async def test_mistakes(config: str, problem: str) -> None:
+    with pytest.raises(InvalidError, match=problem):
+        await redacted(config, {})
