@@ -57,7 +57,7 @@ class Processes:
     pids: list[int]
 
     @classmethod
-    def of(cls, layout: Layout) -> "Processes":
+    def of(cls, layout: Layout) -> Processes:
         pids = [supervisor_pid(layout) or 0]
         for pid in pids:  # grows as it is read
             for children in Path(f"/proc/{pid}/task").glob("*/children"):

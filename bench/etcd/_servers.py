@@ -104,7 +104,7 @@ def _started(command: Sequence[str], address: str) -> Iterator[Server]:
         process.wait()
 
 
-async def _wait_for(server: Server, process: "subprocess.Popen[bytes]") -> None:
+async def _wait_for(server: Server, process: subprocess.Popen[bytes]) -> None:
     async with asyncio.timeout(START_SECONDS):
         while process.poll() is None:
             try:

@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
@@ -28,8 +27,6 @@ from sextant._shared.kube.client.kubeconfig import load_file
 from sextant._shared.kube.client.response_status import is_not_found
 from sextant._shared.kube.client.rest import DeleteOptions, RestClient, Selection
 from sextant._tools.testkit.ports import free_port
-
-T = TypeVar("T")
 
 SCALE = float(os.environ.get("SEXTANT_SCALE", "1"))
 NODES, SETS, DEFINITIONS = (max(4, int(count * SCALE)) for count in (5_000, 1_000, 400))
@@ -65,7 +62,7 @@ def scenarios() -> list[Scenario]:
 
 
 @contextmanager
-def control_plane() -> Iterator["Plane"]:
+def control_plane() -> Iterator[Plane]:
     with scratch() as directory:
         layout = Layout(directory)
         sextant(directory, "up", "--detach", "--only", "control-plane", "--port", str(free_port()))
@@ -231,7 +228,7 @@ class Plane:
             await CLOCK.sleep(1)
 
 
-async def each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
+async def each[T](items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
     left = iter(items)
 
     async def take() -> None:

@@ -98,7 +98,7 @@ def prepare(directory: Path, pods: int) -> None:
 
 
 @contextlib.contextmanager
-def process(*arguments: object, runner: Sequence[str] = (sys.executable, "-m")) -> Iterator["subprocess.Popen[str]"]:
+def process(*arguments: object, runner: Sequence[str] = (sys.executable, "-m")) -> Iterator[subprocess.Popen[str]]:
     command = [*runner, *map(str, arguments)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as started:
         try:
@@ -107,7 +107,7 @@ def process(*arguments: object, runner: Sequence[str] = (sys.executable, "-m")) 
             started.kill()
 
 
-def wait_until_ready(server: "subprocess.Popen[str]", port: int) -> None:
+def wait_until_ready(server: subprocess.Popen[str], port: int) -> None:
     while server.poll() is None:
         with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/ready"):
             return
@@ -118,7 +118,7 @@ def wait_until_ready(server: "subprocess.Popen[str]", port: int) -> None:
 class Fleet:
     """The server and the simulated proxies."""
 
-    def __init__(self, server: "subprocess.Popen[str]", proxies: "subprocess.Popen[str]") -> None:
+    def __init__(self, server: subprocess.Popen[str], proxies: subprocess.Popen[str]) -> None:
         self._server, self._proxies = server, proxies
 
     def tell(self, command: str) -> str:
@@ -157,7 +157,7 @@ def pod_count() -> int:
 
 
 @contextlib.contextmanager
-def pilot(directory: Path, port: int) -> Iterator["subprocess.Popen[str]"]:
+def pilot(directory: Path, port: int) -> Iterator[subprocess.Popen[str]]:
     monitoring = free_port()
     flags = [
         *(f"--configDir={directory / 'objects'}", f"--caDir={directory / 'ca'}", "--log_output_level=warn"),
@@ -211,7 +211,7 @@ def reconnect() -> Iterator[Result]:
                 proxies.kill()
 
 
-def reconnect_to_peer(peer: str, directory: Path, port: int, proxies: "subprocess.Popen[str]") -> float:
+def reconnect_to_peer(peer: str, directory: Path, port: int, proxies: subprocess.Popen[str]) -> float:
     """Return the CPU seconds in which go-control-plane takes the proxies, and leave them disconnected again."""
     with process(directory, port, runner=[peer]) as server:
         assert server.stdout

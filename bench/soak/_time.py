@@ -9,16 +9,13 @@ import math
 import selectors
 from collections.abc import Callable, Coroutine
 from contextvars import Context
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 from unittest.mock import patch
 
 from sextant._shared.foundation.clock import SystemClock
 
 MIN_JUMP_SECONDS = 7.5
 """Timers may be this late. Otherwise most of a run would go to loops that poll several times a second."""
-
-_T = TypeVar("_T")
-_Ts = TypeVarTuple("_Ts")
 
 
 class _SkippingSelector(selectors.DefaultSelector):
@@ -59,8 +56,8 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         self._skipping.skipped += super().time() * (self._pace - pace)
         self._pace = pace
 
-    def call_at(
-        self, when: float, callback: Callable[[*_Ts], object], *args: *_Ts, context: Context | None = None
+    def call_at[*Ts](
+        self, when: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None
     ) -> asyncio.TimerHandle:
         if when - self.time() > self.punctual_seconds:
             heapq.heappush(self._punctual_times, when)
@@ -72,13 +69,13 @@ class SkippingLoop(asyncio.SelectorEventLoop):
             heapq.heappop(times)
         return min(MIN_JUMP_SECONDS, times[0] - now) if times else MIN_JUMP_SECONDS
 
-    def run_in_executor(self, executor: Any, func: Callable[[*_Ts], _T], *args: *_Ts) -> asyncio.Future[_T]:
+    def run_in_executor[*Ts, T](self, executor: Any, func: Callable[[*Ts], T], *args: *Ts) -> asyncio.Future[T]:
         job = super().run_in_executor(executor, func, *args)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
         return job
 
-    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` with every ``SystemClock`` on this loop's time, and close the loop."""
         origin = SystemClock.now() - self.time()
         with (

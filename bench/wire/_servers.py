@@ -96,7 +96,7 @@ async def serve_http(tls: ServerTLS | None, *, watches_lag: bool = False) -> Non
 class Push:
     """A call that waits for news, and asks for it by a message."""
 
-    everybody: set["Push"] = set()  # noqa: RUF012 - one server per process
+    everybody: set[Push] = set()  # noqa: RUF012 - one server per process
 
     def __init__(self, call: StreamCall) -> None:
         self.call = call

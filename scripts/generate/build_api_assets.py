@@ -9,8 +9,6 @@ kinds of gang scheduling.
 Output is reproducible: the same packages give the same bytes.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib.metadata
 import importlib.util

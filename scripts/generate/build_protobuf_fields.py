@@ -9,8 +9,6 @@ pointer in Go, "z" shown in JSON when it is zero, "i" inlined into the message a
 in JSON. Output is reproducible.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

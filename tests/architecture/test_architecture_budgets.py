@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+LOAD_LAZILY = ("_tools/cli", "_tools/compose", "_cluster")
 SOURCES = sorted((ROOT / "src" / "sextant").rglob("*.py"))
 
 MAX_FUNCTION_STATEMENTS = 50
@@ -70,7 +71,7 @@ def test_nothing_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
                 f"{path}:{inner.lineno} imports {inner.module} inside a function"
                 for inner in statements(node)
                 if isinstance(inner, ast.ImportFrom) and (inner.module or "").startswith("sextant")
-                if not {"cli", "_compose", "cluster"} & set(path.relative_to(ROOT).parts)
+                if not any(path.is_relative_to(ROOT / "src/sextant" / folder) for folder in LOAD_LAZILY)
             ]
     assert faults == []
 

@@ -21,7 +21,7 @@ REVIEWED = {
 
 def suspects(sources):
     """Return each module with a lock, paired with each module whose checkpoints it can call."""
-    sliced = {name for name, text in sources.items() if "_timeslices" in text and "checkpoint" in text}
+    sliced = {name for name, text in sources.items() if "timeslices" in text and "checkpoint" in text}
     locking = {name: text for name, text in sources.items() if LOCK.search(text)}
     return {(name, other) for name, text in locking.items() for other in sliced & {name, *imports(text)}}
 

@@ -100,7 +100,7 @@ def test_flags_of_the_controller_manager_and_the_scheduler(program, folder):
 def test_the_schedulers_configuration():
     structs = [one for one in descendants(scheduler_file.Section) if one.__module__ == scheduler_file.__name__]
     structs.remove(scheduler_file.ExtenderTLS)  # passed on whole
-    unread = {key for struct in structs for key in unread_keys(struct, "scheduler")}
+    unread = {key for struct in structs for key in unread_keys(struct, "_systems/kubernetes/scheduler")}
     assert unread - reference.SCHEDULER_KEYS.keys() == {"resourceLock"}, "it has one valid value"
 
 
@@ -129,7 +129,7 @@ def test_containerd_says_why_a_key_has_no_effect(tmp_path, caplog):
 
 
 def test_prometheus():
-    read = mentions("metrics", "prometheus")
+    read = mentions("_systems/prometheus", "_shared/promlib")
     only_declared = {flag.name for flag in FLAGS if flag.has_effect and read[flag.name] < 2}
     assert only_declared - composed("_systems/prometheus/server.py", "_systems/prometheus/config_loader.py") == set()
     assert not [flag.name for flag in FLAGS if not flag.has_effect and read[flag.name] > 1]
@@ -191,6 +191,6 @@ def test_istiod():
     assert set(istiod._FLAGS.values()) <= mentions("_systems/mesh/server", "_systems/mesh/factory.py").keys()
     options = {option.name for option in istiod.discovery.params}
     assert options - istiod._IDLE_FLAGS.keys() <= mentions("_systems/mesh/program.py").keys()
-    assert not unread_keys(MeshSettings, "mesh")
+    assert not unread_keys(MeshSettings, "_systems/mesh")
     _, idle = read_settings("{other: 1, defaultConfig: {another: 2}}", MeshSettings())
     assert idle == ["defaultConfig.another", "other"]

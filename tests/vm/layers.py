@@ -73,12 +73,12 @@ class Root:
     layers: tuple[Path, ...] = ()
 
     @classmethod
-    def bootstrap(cls, suite: str, architecture: str) -> "Root":
+    def bootstrap(cls, suite: str, architecture: str) -> Root:
         """Return a minimal Debian from debootstrap's default mirror."""
         script = f"debootstrap --variant=minbase --arch={architecture} --include={BASE_PACKAGES} {suite} layer"
         return cls(suite, architecture).extended_by_host("base", script)
 
-    def extended(self, name: str, script: str, files: Mapping[str, bytes] | None = None) -> "Root":
+    def extended(self, name: str, script: str, files: Mapping[str, bytes] | None = None) -> Root:
         """Return this root with one more layer: what ``script`` changes in it.
 
         The script has the host's network and package clients' settings, ``files`` below ``/input``, and in
@@ -99,11 +99,11 @@ class Root:
         digests = [(path, hashlib.sha256(content).digest()) for path, content in sorted(files.items())]
         return self._with_layer(name, repr((script, digests)).encode(), build)
 
-    def extended_by_host(self, name: str, script: str) -> "Root":
+    def extended_by_host(self, name: str, script: str) -> Root:
         """Return this root with one more layer: what ``script`` writes below ``layer`` with the host's programs."""
         return self._with_layer(name, script.encode(), lambda work: self._run(script, work, dict(os.environ)))
 
-    def merged(self, other: "Root") -> "Root":
+    def merged(self, other: Root) -> Root:
         """Return this root with the further layers of ``other``, which must have changed other files than its own."""
         return replace(self, layers=tuple(dict.fromkeys((*self.layers, *other.layers))))
 
@@ -116,7 +116,7 @@ class Root:
         """The layers as overlayfs takes them."""
         return ":".join(map(str, reversed(self.layers)))
 
-    def _with_layer(self, name: str, inputs: bytes, build: Callable[[Path], None]) -> "Root":
+    def _with_layer(self, name: str, inputs: bytes, build: Callable[[Path], None]) -> Root:
         versions = CACHE / f"{self.suite}-{self.architecture}-{name}"
         versions.mkdir(parents=True, exist_ok=True)
         layer = (

@@ -117,7 +117,7 @@ class Plane:
         self.cleanup.push_async_callback(each, self.remove, objects)
         await each(self.create, objects)
 
-    async def once(self, prepare: Callable[["Plane"], Awaitable[None]]) -> None:
+    async def once(self, prepare: Callable[[Plane], Awaitable[None]]) -> None:
         """Prepare something that all later rows of the group share."""
         if prepare not in self.shared:
             self.shared.add(prepare)
@@ -156,15 +156,15 @@ class Plane:
                 raise RuntimeError(f"{target} got {stream.status}: {await stream.read()!r}")
             yield events()
 
-    def as_user(self, **credentials: Any) -> "Plane":
+    def as_user(self, **credentials: Any) -> Plane:
         """Return this control plane for other credentials, which are fields of a ``ClientConfig``."""
         admin = kubeconfig.load_file(self.directory / "kubeconfig").client_config()
         return self._connected(kubeconfig.ClientConfig(admin.server, ca_data=admin.ca_data, **credentials))
 
-    def with_own_connections(self) -> "Plane":
+    def with_own_connections(self) -> Plane:
         return self._connected(kubeconfig.load_file(self.directory / "kubeconfig").client_config())
 
-    def _connected(self, config: kubeconfig.ClientConfig) -> "Plane":
+    def _connected(self, config: kubeconfig.ClientConfig) -> Plane:
         client = connect(config)
         self.cleanup.push_async_callback(client.close)
         return Plane(client.transport, self.directory, self.processes, self.namespace)

@@ -32,7 +32,7 @@ class Inventory:
     objects: list[JSONObject]
 
     @classmethod
-    async def read(cls, client: RestClient, without: "Inventory | None" = None) -> "Inventory":
+    async def read(cls, client: RestClient, without: Inventory | None = None) -> Inventory:
         known = {obj["metadata"]["uid"] for obj in without.objects} if without else set()
         objects = [
             {**obj, "kind": resource.kind} for resource in _RESOURCES for obj in (await client.list(resource))["items"]

@@ -163,7 +163,7 @@ class Layout:
     def docker_socket(self) -> Path:
         return self.run / "docker.sock"
 
-    def create(self) -> "Layout":
+    def create(self) -> Layout:
         """Create the data directory and its subdirectories, accessible only to their owner."""
         import shlex  # here and below: every client command loads this module, to find the kubeconfig
 

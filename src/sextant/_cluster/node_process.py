@@ -64,13 +64,13 @@ def serve_node(
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=level, chores=chores)
 
 
-async def _serve_docker_api(layout: Layout, node: "NodeConfig", components: Mapping[str, Any]) -> None:
+async def _serve_docker_api(layout: Layout, node: NodeConfig, components: Mapping[str, Any]) -> None:
     """Serve Docker's Engine API until the runtime stops. The engine acts as the cluster's owner, whose socket it is."""
     from sextant._shared.kube.client.endpoint import connect
     from sextant._shared.kube.kinds.docker_inventory import KUBELET_SECTION
     from sextant._systems.containers.docker.server import EngineServer
 
-    def connect_as_owner() -> "RestClient":
+    def connect_as_owner() -> RestClient:
         kubeconfig = load_file(layout.kubeconfig)
         kubeconfig.current_context = ""  # the owner may have switched it to another cluster
         config = kubeconfig.client_config(cluster="sextant", user="admin")

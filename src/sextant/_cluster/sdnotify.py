@@ -33,7 +33,7 @@ class Notifier:
         self._has_warned = False
 
     @classmethod
-    def from_environment(cls) -> "Notifier":
+    def from_environment(cls) -> Notifier:
         """Create a notifier from ``NOTIFY_SOCKET`` and ``WATCHDOG_*``, and unset those variables.
 
         Otherwise child processes, especially runc, would use them.

@@ -30,8 +30,8 @@ from sextant._shared.foundation.tracing import ENDPOINT_VARIABLE
 
 logger = logging.getLogger("sextant.run")
 
-Stage = Callable[[], Mapping[str, Any]]
-Chore = Callable[[Mapping[str, Any]], Coroutine[Any, Any, None]]
+type Stage = Callable[[], Mapping[str, Any]]
+type Chore = Callable[[Mapping[str, Any]], Coroutine[Any, Any, None]]
 """A background task that runs for as long as the components are serving. It receives the components by name."""
 
 SWITCH_SECONDS = 0.0005

@@ -22,7 +22,7 @@ def with_reclaim_advice(message: str, path: str | Path) -> str:
     return message
 
 
-def taken_folder_warnings(service: "FolderService") -> Iterator[str]:
+def taken_folder_warnings(service: FolderService) -> Iterator[str]:
     """Yield a warning for each folder in which files under a subordinate id may prevent keeping a service's user."""
     if sys.platform == "linux":
         from sextant._cluster.rootless.support import id_range

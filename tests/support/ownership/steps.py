@@ -46,7 +46,7 @@ CRASHES = {"kill-monitor", "kill-service", "crash-on-full-disk"}
 AFTER_A_MOVE = {"sextant-up", "sextant-down", "docker-up", "docker-down", "dev", "to-workloads"}
 
 
-def draw(generator: random.Random, sequence: "Sequence") -> str:
+def draw(generator: random.Random, sequence: Sequence) -> str:
     steps = [step for step in WEIGHTS if is_possible(step, sequence)]
     if sequence.project.running == WORKLOADS and sequence.project.has_crashed:
         # After its second crash, a pod waits for 10 s and more.
@@ -54,7 +54,7 @@ def draw(generator: random.Random, sequence: "Sequence") -> str:
     return generator.choices(steps, [WEIGHTS[step] for step in steps])[0]
 
 
-def is_possible(step: str, sequence: "Sequence") -> bool:
+def is_possible(step: str, sequence: Sequence) -> bool:
     project = sequence.project
     if project.is_moved and step not in AFTER_A_MOVE:
         return False

@@ -36,7 +36,7 @@ class ScriptedStream:
     async def close(self) -> None:
         self.is_closed = True
 
-    def push(self, *events: tuple[str, dict[str, Any]]) -> "ScriptedStream":
+    def push(self, *events: tuple[str, dict[str, Any]]) -> ScriptedStream:
         lines = [orjson.dumps({"type": kind, "object": obj}) + b"\n" for kind, obj in events]
         self._pieces.put_nowait(b"".join(lines))
         return self
@@ -44,11 +44,11 @@ class ScriptedStream:
     def push_raw(self, piece: bytes) -> None:
         self._pieces.put_nowait(piece)
 
-    def end(self) -> "ScriptedStream":
+    def end(self) -> ScriptedStream:
         self._pieces.put_nowait(b"")
         return self
 
-    def cut(self) -> "ScriptedStream":
+    def cut(self) -> ScriptedStream:
         self._pieces.put_nowait(TransportError("connection reset", sent=True))
         return self
 

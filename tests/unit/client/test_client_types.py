@@ -50,7 +50,7 @@ def test_a_typed_constant_equals_the_untyped_one(client):
 
 
 def test_the_types_make_plain_dicts_and_resolve_in_annotations():
-    def handler(pod: "Pod | DeletedFinalStateUnknown[Pod]", ctx: "Context[Pod]") -> "ObjectList[Pod]": ...
+    def handler(pod: Pod | DeletedFinalStateUnknown[Pod], ctx: Context[Pod]) -> ObjectList[Pod]: ...
 
     pod = cast("Pod", PodInput(metadata={"name": "web"}))
     assert (type(pod), pod) == (dict, {"metadata": {"name": "web"}})

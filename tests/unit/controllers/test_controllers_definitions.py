@@ -11,7 +11,7 @@ from sextant._shared.kube.client.resources import PODS
 
 
 class Tree(Struct):
-    children: "list[Tree]"
+    children: list[Tree]
 
 
 def define(field=("size", int), **arguments):

@@ -34,7 +34,7 @@ class Visitor:
         self.reader, self.writer = reader, writer
 
     @classmethod
-    async def at(cls, port: int, source: str) -> "Visitor":
+    async def at(cls, port: int, source: str) -> Visitor:
         return cls(*await asyncio.open_connection("127.0.0.1", port, local_addr=(source, 0)))
 
     async def is_served(self) -> bool:

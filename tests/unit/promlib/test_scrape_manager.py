@@ -41,7 +41,7 @@ class RecordingSink:
         self.largest = 0
         self.targets: list[RecordingTarget] = []
 
-    def target(self, labels: Labels) -> "RecordingTarget":
+    def target(self, labels: Labels) -> RecordingTarget:
         self.targets.append(RecordingTarget(self, labels))
         return self.targets[-1]
 

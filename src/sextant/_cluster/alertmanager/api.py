@@ -17,7 +17,7 @@ _ESCAPE: Final = re.compile(r"\\(.)")
 _SAMPLE: Final = re.compile(r"^(alertmanager_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 _INTEGRATION: Final = re.compile(r'\bintegration="(\w+)"')
 
-Samples = Counter[tuple[str, str]]
+type Samples = Counter[tuple[str, str]]
 """Whole-numbered metrics, summed by name and by the label ``integration``, which is "" if a metric has none."""
 
 

@@ -13,7 +13,7 @@ class Relay(asyncio.Protocol):
     It reads nothing until ``pair`` has given it a peer. ``on_made`` is called once it is connected.
     """
 
-    def __init__(self, on_made: Callable[["Relay"], None] | None = None) -> None:
+    def __init__(self, on_made: Callable[[Relay], None] | None = None) -> None:
         self.closed = asyncio.Event()
         self._on_made = on_made
         self._transport: asyncio.Transport
@@ -26,7 +26,7 @@ class Relay(asyncio.Protocol):
         if self._on_made is not None:
             self._on_made(self)
 
-    def pair(self, other: "Relay") -> None:
+    def pair(self, other: Relay) -> None:
         """Relay in both directions between this connection and ``other``."""
         for source, target in ((self, other), (other, self)):
             source._send_to(target._transport)  # noqa: SLF001 - of the same class

@@ -25,7 +25,7 @@ from sextant._shared.kube.client.rest import RestClient
 
 _RESYNC_SECONDS = 30.0
 _INGRESS_LEASE = "sextant-ingress-installer"
-_Job = Callable[[], Coroutine[Any, Any, None]]
+type _Job = Callable[[], Coroutine[Any, Any, None]]
 
 logger = logging.getLogger("sextant.cluster")
 

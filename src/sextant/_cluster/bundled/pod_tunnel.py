@@ -33,8 +33,8 @@ ATTEMPT_DELAY_SECONDS = 1.0
 """How long an attempt runs before the next peer or endpoint is tried beside it. A lost node gives no answer at all."""
 _ENDPOINTS_TRIED: Final = 4
 
-_Opening = Callable[[RestClient], Awaitable[WebSocket]]
-_Handshake = Callable[[socket.socket], Awaitable[ClientConnection]]
+type _Opening = Callable[[RestClient], Awaitable[WebSocket]]
+type _Handshake = Callable[[socket.socket], Awaitable[ClientConnection]]
 
 logger = logging.getLogger("sextant.cluster")
 

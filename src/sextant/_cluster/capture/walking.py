@@ -24,7 +24,7 @@ class Found(NamedTuple):
     status: os.stat_result
 
 
-LeftOut = Callable[[Found], bool]
+type LeftOut = Callable[[Found], bool]
 """Tells the entries that a capture skips. It is never true of a directory."""
 
 

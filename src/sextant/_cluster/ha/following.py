@@ -40,7 +40,7 @@ _FENCE_ATTEMPTS = 3
 _ACTIVATE, _DEACTIVATE = 1, 2
 """Of etcd's ``AlarmRequest.AlarmAction``."""
 
-TryLock = Callable[[], contextlib.AbstractContextManager[None]]
+type TryLock = Callable[[], contextlib.AbstractContextManager[None]]
 """Takes the lock of snapshots, or raises ``BlockingIOError``."""
 
 logger = logging.getLogger("sextant.etcd")

@@ -6,7 +6,6 @@ A new member is added as a learner and promoted once it has caught up, so a fail
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from sextant._cluster.ha.certificates import client_tls
@@ -24,8 +23,6 @@ CHANGE_SECONDS = 90.0
 _RETRY_SECONDS = 0.5
 _ABANDONED_SECONDS = 60.0
 """How long another machine's learner may be down before a join removes it. etcd admits one learner at a time."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +218,7 @@ async def remove_peer(layout: Layout, client: EtcdClient, removed: Peer, tell: C
     await _persist(attempt, f"etcd does not remove {removed.label}", hint, tell, 20.0)
 
 
-async def _persist(
+async def _persist[T](
     attempt: Callable[[], Awaitable[T]],
     complaint: str,
     hint: Callable[[], Awaitable[str]],

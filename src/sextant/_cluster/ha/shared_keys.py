@@ -56,7 +56,7 @@ class JoinToken(NamedTuple):
     key: bytes
 
     @classmethod
-    def parse(cls, text: str) -> "JoinToken":
+    def parse(cls, text: str) -> JoinToken:
         if (parts := _TOKEN.fullmatch(text)) is None:
             raise MemberError(f"this is not a control-plane token, and a node's token does not suffice: {_HOW}")
         return cls(parts[1], parts[2], bytes.fromhex(parts[3]))

@@ -63,7 +63,7 @@ class S3Location(NamedTuple):
     def name(self) -> str:
         return self.key.rpartition("/")[2]
 
-    def joined(self, name: str) -> "S3Location":
+    def joined(self, name: str) -> S3Location:
         return S3Location(self.bucket, self.key + name)
 
 
@@ -100,7 +100,7 @@ class NumberedName(NamedTuple):
     time: float
 
     @classmethod
-    def parse(cls, name: str) -> "NumberedName | None":
+    def parse(cls, name: str) -> NumberedName | None:
         match = _NUMBERED.fullmatch(name)
         try:
             return cls(match[1], int(match[2]), datetime.fromisoformat(match[3]).timestamp()) if match else None

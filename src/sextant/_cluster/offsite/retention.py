@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -12,8 +12,6 @@ from sextant._cluster.layout import Layout
 from sextant._cluster.offsite.locations import REMEMBERED_ARCHIVES, NumberedName, own_series
 from sextant._shared.foundation.files.atomic import fsync_dir, write_atomic
 
-Place = TypeVar("Place")
-
 
 class _Inconsistent(msgspec.Struct):
     """The numbered archives in which some volume is not of one moment."""
@@ -22,7 +20,9 @@ class _Inconsistent(msgspec.Struct):
     archives: list[NumberedName]
 
 
-def expired(layout: Layout, archives: Mapping[Place, NumberedName], adopted: Collection[str], keep: int) -> list[Place]:
+def expired[Place](
+    layout: Layout, archives: Mapping[Place, NumberedName], adopted: Collection[str], keep: int
+) -> list[Place]:
     """Return all but the newest ``keep`` and the newest consistent one. The ``adopted`` series are the oldest."""
     own = own_series(layout)
 

@@ -35,7 +35,7 @@ from sextant._shared.foundation.reporting import report_status, report_transfer,
 
 _EQUAL_PARTS = 9_000
 
-Save = Callable[[Path], None]
+type Save = Callable[[Path], None]
 """Writes the cluster's archive to a file."""
 
 

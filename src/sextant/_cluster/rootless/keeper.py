@@ -170,7 +170,7 @@ def connect_outside(unshared: int, connected: int) -> None:
             is_ready = False
 
 
-def _start_slirp() -> tuple["subprocess.Popen[bytes]", bool]:
+def _start_slirp() -> tuple[subprocess.Popen[bytes], bool]:
     """Return a new slirp4netns once it is ready or has failed, and whether it is ready."""
     reader, writer = os.pipe()
     with os.fdopen(reader, "rb", 0) as readiness:

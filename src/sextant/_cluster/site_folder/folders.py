@@ -25,9 +25,9 @@ _SHOWN_PROBLEMS: Final = 10
 _MAX_DEPTH: Final = 64
 
 Stamp = tuple[int, int, int]
-Listing = dict[str, Stamp | None]
+type Listing = dict[str, Stamp | None]
 """A folder's files by their relative paths. The stamp changes with the file; it is None if that cannot be read."""
-Sync = Callable[[Listing], Awaitable[list[str]]]
+type Sync = Callable[[Listing], Awaitable[list[str]]]
 """Brings the cluster in line with a folder once, and returns the problems."""
 
 logger = logging.getLogger("sextant.site")

@@ -28,7 +28,7 @@ from sextant._shared.foundation.formats import yamlio
 
 _CHECK_SECONDS = 2.0
 
-Content = Mapping[Path, bytes | None]
+type Content = Mapping[Path, bytes | None]
 """A configuration file and its templates, in the order of loading. None stands for one that cannot be read."""
 
 logger = logging.getLogger("sextant.alertmanager")

@@ -19,7 +19,7 @@ from sextant._shared.kube.apimachinery.validation import dns1123_subdomain
 from sextant._systems.kubernetes.node.net.routes import overlapping, read_routes
 from sextant._systems.kubernetes.node.volumes.hostpaths import written_views
 
-ContainerStopper = Callable[[Layout], None]
+type ContainerStopper = Callable[[Layout], None]
 """Stops the containers of a node's data directory, and removes its pod network from the current network namespace."""
 _LABEL_CHARACTERS = 63
 

@@ -89,7 +89,7 @@ async def mesh_config_refusal(client: RestClient) -> str:
     return "; ".join(refusals(text))
 
 
-async def unenforced_restrictions(client: RestClient) -> list[tuple["Config", tuple[str, ...]]]:
+async def unenforced_restrictions(client: RestClient) -> list[tuple[Config, tuple[str, ...]]]:
     """Return each Ingress of the gateway, with the restrictions that close it since the gateway cannot enforce them."""
     world = await ingress_world(client)
     if world is None:

@@ -105,7 +105,7 @@ class SystemdUnit:
         raise SextantError(f"{self.name} has not restarted: see '{shlex.join(self._command('status'))}'")
 
 
-Launcher = Detached | SystemdUnit
+type Launcher = Detached | SystemdUnit
 
 
 def launcher_of(layout: Layout, pid: int | None) -> Launcher:

@@ -10,7 +10,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
-from typing import TypeVar
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -44,7 +43,6 @@ CONTACT_SECONDS = 20.0
 """How long a join waits for a server that has not answered yet, whose address may be wrong."""
 RETRY_SECONDS = 300.0
 """How long it repeats each later step after transient errors."""
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.join")
 
@@ -79,7 +77,7 @@ async def pinned_authority(server: str, pins: Collection[str]) -> bytes:
         return await join_step("reading the cluster's CA", partial(discover_authority, stranger, pins))
 
 
-async def join_step(what: str, step: Callable[[], Awaitable[T]]) -> T:
+async def join_step[T](what: str, step: Callable[[], Awaitable[T]]) -> T:
     """Run an idempotent step of a join, and repeat it while the API server is overloaded or restarts."""
     return await retrying(what, step, SystemClock(), RETRY_SECONDS)
 

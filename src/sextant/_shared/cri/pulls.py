@@ -16,7 +16,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 POLL_SECONDS = 60.0
 ANSWER_SECONDS = 300.0
 
-ImageCall = Callable[[str, JSONObject], Awaitable[JSONObject]]
+type ImageCall = Callable[[str, JSONObject], Awaitable[JSONObject]]
 """Calls a method of the runtime's ImageService, without a deadline."""
 
 

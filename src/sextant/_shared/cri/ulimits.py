@@ -24,7 +24,7 @@ class Ulimit(NamedTuple):
     soft: int
     hard: int
 
-    def capped(self) -> "Ulimit":
+    def capped(self) -> Ulimit:
         """Return it within this process's hard limit, which a container inherits and can reach by itself."""
         number = _RLIMIT_LOCKS if self.type == "RLIMIT_LOCKS" else getattr(resource, self.type)
         ceiling = resource.getrlimit(number)[1] & _UNLIMITED

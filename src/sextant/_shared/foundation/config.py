@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar, Generic, TypeVar, get_origin, get_type_hints
+from typing import Any, ClassVar, get_origin, get_type_hints
 
 import msgspec
 
@@ -17,18 +17,16 @@ from sextant._shared.foundation.errors import ConfigError as ConfigError  # noqa
 from sextant._shared.foundation.files import presence
 from sextant._shared.foundation.formats import yamlio
 
-S = TypeVar("S")
-
 
 @dataclass(frozen=True, slots=True)
-class Loaded(Generic[S]):
+class Loaded[S]:
     """A loaded configuration, with the origin of each field by path."""
 
     value: S
     origins: Mapping[str, str]
 
 
-def load(
+def load[S](
     struct_type: type[S],
     *,
     file: Path | None = None,
@@ -59,7 +57,7 @@ def load(
     return Loaded(_build(struct_type, values, origins, default), origins)
 
 
-def with_values(default: S, document: Mapping[str, Any], origin: str) -> S:
+def with_values[S](default: S, document: Mapping[str, Any], origin: str) -> S:
     """Return ``default`` overridden by ``document``; ``origin`` names the document in errors.
 
     Raises:
@@ -141,7 +139,7 @@ def _flat(known: Mapping[str, Any], document: Mapping[str, Any], prefix: str) ->
             yield path, value
 
 
-def _build(struct_type: type[S], values: Mapping[str, Any], origins: Mapping[str, str], default: S | None) -> S:
+def _build[S](struct_type: type[S], values: Mapping[str, Any], origins: Mapping[str, str], default: S | None) -> S:
     tree: dict[str, Any] = {}
     for path, value in values.items():
         *parents, name = path.split(".")
@@ -155,7 +153,7 @@ def _build(struct_type: type[S], values: Mapping[str, Any], origins: Mapping[str
     return built
 
 
-def _changed(base: S, tree: Mapping[str, Any], prefix: str, origins: Mapping[str, str]) -> S:
+def _changed[S](base: S, tree: Mapping[str, Any], prefix: str, origins: Mapping[str, str]) -> S:
     """Return the configuration ``base`` overridden by the nested dict ``tree``, merging sections recursively.
 
     ``prefix`` is the dotted path of ``base``. ``origins`` names the source of each field's value, for errors.

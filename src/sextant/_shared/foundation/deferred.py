@@ -10,9 +10,7 @@ The dependency stays at the top of the file, where type checkers and the import 
 
 from collections.abc import Callable, Iterator, Mapping
 from importlib import import_module
-from typing import Any, TypeVar
-
-_T = TypeVar("_T")
+from typing import Any
 
 
 class DeferredModule:
@@ -27,14 +25,14 @@ class DeferredModule:
         return getattr(module, attribute)
 
 
-class DeferredValues(Mapping[str, _T]):
+class DeferredValues[T](Mapping[str, T]):
     """A table whose values are costly to make, such as classes. Each is made once, when it is first read."""
 
-    def __init__(self, makers: Mapping[str, Callable[[], _T]]) -> None:
+    def __init__(self, makers: Mapping[str, Callable[[], T]]) -> None:
         self._makers = makers
-        self._made: dict[str, _T] = {}
+        self._made: dict[str, T] = {}
 
-    def __getitem__(self, key: str) -> _T:
+    def __getitem__(self, key: str) -> T:
         if key not in self._made:
             self._made.setdefault(key, self._makers[key]())  # another thread may have been quicker
         return self._made[key]

@@ -17,7 +17,7 @@ from sextant._shared.foundation.platform.limits import open_files
 
 Kind = Literal["counter", "gauge", "histogram"]
 Labels = tuple[tuple[str, str], ...]
-Value = float | str
+type Value = float | str
 """A sample value, or the text that follows the metric name: labels and value."""
 
 

@@ -4,7 +4,7 @@ They are updated on the event loop's thread and take no locks. Label values are 
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from sextant._shared.foundation import exposition
 from sextant._shared.foundation.exposition import Distribution, Instrument, Kind, Labels, Series
@@ -12,26 +12,25 @@ from sextant._shared.foundation.exposition import Distribution, Instrument, Kind
 MAX_SERIES: Final = 5000
 """The cardinality limit per metric. Further label sets are merged into one, so clients cannot grow it without bound."""
 OVERFLOW: Final = "other"
-_Child = TypeVar("_Child", Series, Distribution)
 
 
 def exponential_buckets(start: float, factor: float, count: int) -> tuple[float, ...]:
     return tuple(start * factor**power for power in range(count))
 
 
-class _Vector(Generic[_Child]):
+class _Vector[Child: (Series, Distribution)]:
     """Finds the series of a family by their label values, and creates them up to the cardinality limit."""
 
-    def __init__(self, family: Instrument, labels: Sequence[str], create: Callable[[Labels], _Child]) -> None:
+    def __init__(self, family: Instrument, labels: Sequence[str], create: Callable[[Labels], Child]) -> None:
         self.name = family.name
         self._family = family
         self._labels = labels
-        self._create: Callable[[Labels], _Child] = create
-        self._children: dict[tuple[str, ...], _Child] = {}
+        self._create: Callable[[Labels], Child] = create
+        self._children: dict[tuple[str, ...], Child] = {}
         if not labels:
             self._child(())
 
-    def _child(self, values: tuple[str, ...]) -> _Child:
+    def _child(self, values: tuple[str, ...]) -> Child:
         child = self._children.get(values)
         if child is not None:
             return child

@@ -11,7 +11,7 @@ from enum import Enum
 from importlib import import_module
 from importlib.machinery import PathFinder
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.errors import SextantError
@@ -24,8 +24,6 @@ else:
 
 ENTRY_POINT_GROUP = "sextant.factories"
 
-C = TypeVar("C")
-T = TypeVar("T")
 Deps = Mapping[str, Any]
 
 
@@ -39,7 +37,7 @@ class Stability(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Factory(Generic[C, T]):
+class Factory[C, T]:
     """A plug-in factory. ``create`` receives the dependencies named in ``requires``."""
 
     kind: str
@@ -89,7 +87,7 @@ class Registry:
             entry = self._entries[kind, type_] = _load(kind, type_, entry)
         return entry
 
-    def _insert(self, key: tuple[str, str], entry: "str | Factory[Any, Any]") -> None:
+    def _insert(self, key: tuple[str, str], entry: str | Factory[Any, Any]) -> None:
         if key in self._entries:
             raise RegistryError(f"{key[0]} {key[1]!r} is registered twice: {self._entries[key]!r} and {entry!r}")
         self._entries[key] = entry

@@ -2,12 +2,10 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
-
-T = TypeVar("T", bound=tuple[Any, ...])
+from typing import Any
 
 
-def maker(kind: type[T]) -> Callable[[tuple[Any, ...]], T]:
+def maker[T: tuple[Any, ...]](kind: type[T]) -> Callable[[tuple[Any, ...]], T]:
     """Return an unchecked constructor of ``kind`` from a plain tuple, twice as fast as the normal one.
 
     For hot paths.

@@ -71,12 +71,12 @@ class ContentStore:
                 writer.commit(actual, len(data))
         return actual
 
-    def ingest(self, digest: str) -> "Ingest":
+    def ingest(self, digest: str) -> Ingest:
         """Open the ingest file for ``digest``, resuming and rehashing an earlier partial write."""
         return Ingest(self.ingest_path(digest), self)
 
     @contextlib.contextmanager
-    def private_ingest(self, digest: str) -> Iterator["Ingest"]:
+    def private_ingest(self, digest: str) -> Iterator[Ingest]:
         """Open an empty ingest file that no other writer of the same blob shares. It cannot be resumed."""
         path = self.ingest_path(f"{digest}-{os.urandom(8).hex()}")
         try:

@@ -42,7 +42,7 @@ from sextant._shared.images.oci.platform import Platform, host_platform, select
 from sextant._shared.images.remote.repository import Repository
 
 _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
-_Open = Callable[[str], IO[bytes]]
+type _Open = Callable[[str], IO[bytes]]
 
 
 @dataclass(frozen=True, slots=True)

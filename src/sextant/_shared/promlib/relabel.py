@@ -43,7 +43,7 @@ class Action(StrEnum):
     NONE = ""
 
     @classmethod
-    def _missing_(cls, value: object) -> "Action":
+    def _missing_(cls, value: object) -> Action:
         lowered = str(value).lower()
         if lowered != value and lowered in cls._value2member_map_:
             return cls(lowered)
@@ -68,7 +68,7 @@ class Pattern(str):
     """A null ``regex:`` matches the empty string."""
 
     @classmethod
-    def parse(cls, text: str) -> "Pattern":
+    def parse(cls, text: str) -> Pattern:
         """Compile a pattern.
 
         Raises:

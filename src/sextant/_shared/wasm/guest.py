@@ -19,7 +19,7 @@ from sextant._shared.wasm.memory import Memory
 MAX_TABLE_ELEMENTS = 1 << 20
 _U32 = 0xFFFFFFFF
 
-HostFunctions = Mapping[str, Mapping[str, Callable[..., int | None]]]
+type HostFunctions = Mapping[str, Mapping[str, Callable[..., int | None]]]
 """The host functions that a guest may import, by import module and name.
 
 Each takes the guest, then its arguments as unsigned 32-bit integers.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from ipaddress import ip_address
 from itertools import zip_longest
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.platform.sockets import for_transport
 from sextant._shared.wire import machine_loopback
@@ -23,11 +23,8 @@ from sextant._shared.wire.pod_network import pod_route
 ATTEMPT_DELAY_SECONDS = 0.3
 """How long a connection attempt runs before the next one starts beside it. The value is Go's."""
 
-P = TypeVar("P", bound=asyncio.Protocol)
-T = TypeVar("T")
 
-
-async def connect(
+async def connect[P: asyncio.Protocol](
     make: Callable[[], P],
     host: str,
     port: int,
@@ -94,7 +91,7 @@ def _interleaved(addresses: Sequence[str]) -> list[str]:
     return [address for pair in zip_longest(preferred, others) for address in pair if address]
 
 
-async def race(
+async def race[T](
     starts: Sequence[Callable[[], Coroutine[Any, Any, T]]], close: Callable[[T], None], delay_seconds: float
 ) -> T:
     """Return the first connection that an attempt makes, and ``close`` the others.

@@ -29,7 +29,7 @@ else:  # reading a configuration needs the policy, but no connection
     dialer = DeferredModule("sextant._shared.wire.dialer")
 
 
-Address = IPv4Address | IPv6Address
+type Address = IPv4Address | IPv6Address
 
 ALLOW_LIST_NAMESPACE: Final = "kube-system"
 ALLOW_LIST_NAME: Final = "sextant-egress"

@@ -42,7 +42,7 @@ class ServerTLS:
     """The cipher suites of TLS 1.2, as an OpenSSL cipher list; by default Python's."""
     issues_tickets: bool = field(default=True, kw_only=True)
     """Whether TLS 1.3 clients get session tickets. They cost CPU time, and are useless to clients that stay."""
-    latest: "Callable[[], ServerTLS] | None" = field(default=None, compare=False, repr=False, kw_only=True)
+    latest: Callable[[], ServerTLS] | None = field(default=None, compare=False, repr=False, kw_only=True)
     """Returns the settings for a new connection, if they can change while the server runs."""
 
     def context(self, *, http2: bool = False) -> ssl.SSLContext:
@@ -100,7 +100,7 @@ class TLSSource:
     """The file that a client's PEM data came from, such as a kubeconfig, and how to read it again."""
 
     file: Path
-    read: Callable[[], "ClientTLS"]
+    read: Callable[[], ClientTLS]
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ class ClientTLS:
     server_uri: str | None = None
     only_tls13: bool = False
     adjust: Callable[[ssl.SSLContext], None] | None = None
-    source: "TLSSource | None" = field(default=None, compare=False, kw_only=True)
+    source: TLSSource | None = field(default=None, compare=False, kw_only=True)
 
     def context(self, alpn: Sequence[str] = ALPN) -> ssl.SSLContext:
         for file in filter(None, (self.ca_file, self.cert_file, self.key_file)):

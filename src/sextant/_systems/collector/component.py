@@ -38,7 +38,7 @@ exception costs only the item that caused it.
 import logging
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -88,8 +88,6 @@ EXTENSION: Final = "telemetry.extension"
 
 ALL_SIGNALS: Final = {**dict.fromkeys(Signal, Stability.BETA), Signal.PROFILES: Stability.ALPHA}
 """The ``signals`` of a component that also passes profiles on, whole and one request at a time."""
-
-E = TypeVar("E")
 
 
 class _Done:
@@ -173,7 +171,7 @@ class ComponentID:
     name: str = ""
 
     @classmethod
-    def parse(cls, text: str) -> "ComponentID":
+    def parse(cls, text: str) -> ComponentID:
         """Parse ``type[/name]``.
 
         Raises:
@@ -196,7 +194,7 @@ class ComponentID:
 class Extensions(Protocol):
     """The running extensions."""
 
-    def get(self, id_: str, kind: type[E]) -> E:
+    def get[E](self, id_: str, kind: type[E]) -> E:
         """Return the extension with this ID, which must implement the runtime-checkable protocol or class ``kind``.
 
         Raises:
@@ -223,7 +221,7 @@ class Settings:
     """Returns a snapshot of the whole collector."""
     pipeline: str = ""
     """For a processor, the ID of its pipeline, such as ``traces/archive``. Other components may serve several."""
-    find_factory: "Callable[[str, ComponentID], TelemetryFactory] | None" = None
+    find_factory: Callable[[str, ComponentID], TelemetryFactory] | None = None
     """Looks up a factory by kind and ID, for components that create other components."""
 
 
@@ -264,11 +262,10 @@ class TelemetryFactory(Factory[Any, Any]):
         return self.default_config  # type: ignore[return-value]
 
 
-C = TypeVar("C", bound=Config)
-Signals = Mapping[Signal, Stability]
+type Signals = Mapping[Signal, Stability]
 
 
-def receiver(
+def receiver[C: Config](
     type_: str,
     config: type[C],
     build: Callable[[C, Settings, Mapping[Signal, Consumer]], Component],
@@ -287,7 +284,7 @@ def receiver(
     return _factory(RECEIVER, type_, config, create, signals, aliases)
 
 
-def processor(
+def processor[C: Config](
     type_: str,
     config: type[C],
     build: Callable[[Signal, C, Settings, Consumer], Stage],
@@ -306,7 +303,7 @@ def processor(
     return _factory(PROCESSOR, type_, config, create, signals, aliases)
 
 
-def exporter(
+def exporter[C: Config](
     type_: str,
     config: type[C],
     build: Callable[[C, Settings], Stage],
@@ -325,7 +322,7 @@ def exporter(
     return _factory(EXPORTER, type_, config, create, signals, aliases)
 
 
-def connector(
+def connector[C: Config](
     type_: str,
     config: type[C],
     build: Callable[[Signal, Signal, C, Settings, Outlets], Stage],
@@ -344,7 +341,7 @@ def connector(
     return _factory(CONNECTOR, type_, config, create, signals, aliases)
 
 
-def extension(
+def extension[C: Config](
     type_: str,
     config: type[C],
     build: Callable[[C, Settings], Component],

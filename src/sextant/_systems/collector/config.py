@@ -207,7 +207,7 @@ class PipelineID:
     name: str = ""
 
     @classmethod
-    def parse(cls, text: str) -> "PipelineID":
+    def parse(cls, text: str) -> PipelineID:
         """Read ``signal[/name]``.
 
         Raises:
@@ -233,7 +233,7 @@ class ConfiguredComponent:
     config: Any
 
 
-Components = Mapping[ComponentID, ConfiguredComponent]
+type Components = Mapping[ComponentID, ConfiguredComponent]
 
 
 @dataclass(frozen=True, slots=True)

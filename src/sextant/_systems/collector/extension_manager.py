@@ -1,14 +1,11 @@
 """Tracks the running extensions, and which components depend on each."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from sextant._shared.foundation.component import Component
 from sextant._shared.foundation.errors import SextantError
 from sextant._systems.collector.config import ConfiguredComponent
 from sextant._systems.collector.pipeline.host import ComponentHost
-
-E = TypeVar("E")
 
 
 class ExtensionError(SextantError):
@@ -31,7 +28,7 @@ class ExtensionView:
         self._running = running
         self.used: frozenset[str] = frozenset()
 
-    def get(self, id_: str, kind: type[E]) -> E:
+    def get[E](self, id_: str, kind: type[E]) -> E:
         """Return the extension ``id_``, which must implement ``kind``.
 
         Raises:

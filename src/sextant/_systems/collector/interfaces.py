@@ -112,7 +112,7 @@ class Leadership(Protocol):
         ...
 
 
-Endpoint = Mapping[str, Any]
+type Endpoint = Mapping[str, Any]
 """An endpoint that an observer discovered, as the variables that ``receiver_creator`` rules can use.
 
 ``id``, ``type`` and ``endpoint`` are always set.

@@ -8,7 +8,7 @@ never repeated, and guards each item with ``Faults``.
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from sextant._shared.foundation.concurrency.timeslices import (
     LONG_SLICE_SECONDS,
@@ -23,8 +23,6 @@ from sextant._systems.collector.errors import fault_in, is_unexpected
 from sextant._systems.collector.pdata.batches import merged, split_items
 from sextant._systems.collector.slicing import Sliced
 
-T = TypeVar("T")
-R = TypeVar("R")
 _FAILED: Final = "Failed to process items: they are dropped"
 _ENCODED_AT_ONCE: Final = 200
 """An exporter encodes a payload with more items in time slices."""
@@ -61,7 +59,7 @@ class StatelessProcessor(Processor, Sliced):
             await self.next.consume(result)
 
 
-async def encoded(encode: Callable[[Payload], R], payload: Payload, logger: logging.Logger) -> tuple[R, int]:
+async def encoded[R](encode: Callable[[Payload], R], payload: Payload, logger: logging.Logger) -> tuple[R, int]:
     """Return what an exporter is to send for a payload, and how many items were left out because ``encode`` fails.
 
     ``encode`` must send nothing and change nothing. If no item is left, or the search is too costly, its exception is
@@ -81,7 +79,9 @@ async def encoded(encode: Callable[[Payload], R], payload: Payload, logger: logg
     return encode(rest), payload.item_count - rest.item_count
 
 
-async def _search(work: Callable[[Payload], R], failed: Payload, fault: Exception, logger: logging.Logger) -> list[R]:
+async def _search[R](
+    work: Callable[[Payload], R], failed: Payload, fault: Exception, logger: logging.Logger
+) -> list[R]:
     """Bisect a payload on which ``work`` raised ``fault``, and return its results for the pieces where it succeeds."""
     if not is_unexpected(fault) or failed.signal is Signal.PROFILES:
         raise fault
@@ -140,7 +140,7 @@ class Faults:
         self._first = self._first or error
         self.count += 1
 
-    def results(self, step: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
+    def results[T, R](self, step: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
         """Yield the result of ``step`` for each item on which it succeeds."""
         for item in with_checkpoints(items):
             try:
@@ -148,12 +148,12 @@ class Faults:
             except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
                 self.add(error)
 
-    def each(self, step: Callable[[T], object], items: Iterable[T]) -> None:
+    def each[T](self, step: Callable[[T], object], items: Iterable[T]) -> None:
         """Call ``step`` on each item."""
         for _ in self.results(step, items):
             pass
 
-    def or_faulty(self, is_removed: Callable[[T], bool]) -> Callable[[T], bool]:
+    def or_faulty[T](self, is_removed: Callable[[T], bool]) -> Callable[[T], bool]:
         """Wrap a step that tells whether to remove an item from its payload, so that a faulty one is removed too."""
 
         def guarded(item: T) -> bool:

@@ -21,7 +21,7 @@ class Instruments:
     def __init__(self) -> None:
         self.by_name: dict[str, Instrument] = {}
 
-    def meter(self, attributes: Mapping[str, str] | None = None) -> "Meter":
+    def meter(self, attributes: Mapping[str, str] | None = None) -> Meter:
         return Meter(self, attributes or {})
 
     def __iter__(self) -> Iterator[Instrument]:
@@ -35,7 +35,7 @@ class Meter:
         self._instruments = instruments
         self._attributes = dict(attributes)
 
-    def with_attributes(self, **attributes: str) -> "Meter":
+    def with_attributes(self, **attributes: str) -> Meter:
         """Return a meter with additional attributes."""
         return Meter(self._instruments, self._attributes | attributes)
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from sextant._shared.foundation.clock import Clock, timeout
 
-Send = Callable[[], Awaitable[None]]
+type Send = Callable[[], Awaitable[None]]
 
 _PATIENCE_SECONDS: Final = 2.0
 _senders: list[Send] = []

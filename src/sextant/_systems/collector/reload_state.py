@@ -1,9 +1,7 @@
 """Component state that survives a configuration reload: listening sockets, queues and read positions."""
 
 from collections.abc import Callable, Hashable
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class ReloadState:
@@ -16,7 +14,7 @@ class ReloadState:
     def __init__(self) -> None:
         self._things: dict[Hashable, tuple[Any, int]] = {}
 
-    def take(self, key: Hashable, make: Callable[[], T]) -> T:
+    def take[T](self, key: Hashable, make: Callable[[], T]) -> T:
         """Acquire a reference to the object under ``key``, creating the object with ``make`` if it has no users."""
         thing, users = self._things.get(key, (None, 0))
         if not users:
@@ -39,7 +37,7 @@ class ReloadState:
         return True
 
 
-class Handover(Generic[T]):
+class Handover[T]:
     """Passes a read position from a receiver to the one that replaces it, so that only one of them reads at a time.
 
     ``inherit`` is called with the predecessor's position when that receiver leaves.

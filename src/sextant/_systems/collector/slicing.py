@@ -14,7 +14,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sextant._shared.foundation.clock import SystemClock
 from sextant._shared.foundation.concurrency.timeslices import (
@@ -27,8 +27,6 @@ from sextant._shared.foundation.errors import one_sentence
 from sextant._systems.collector.component import Consumer, Level, Payload, Settings
 from sextant._systems.collector.errors import RefusedError
 
-K = TypeVar("K")
-T = TypeVar("T")
 DECODED_ITEMS_AT_ONCE: Final = 1024
 ENCODED_ITEMS_AT_ONCE: Final = 4096
 BYTES_AT_ONCE: Final = 64 * 1024
@@ -50,7 +48,7 @@ class Orphans:
         self._deliveries: dict[object, asyncio.Timeout] = {}  # by task, also of jobs that still have a sender
         self._given_up: set[asyncio.Future[Any]] = set()
 
-    async def adopt(self, job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
+    async def adopt[T](self, job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
         """Keep a job whose caller was cancelled. Wait for its ``own_work``, and then a while for the later stages."""
         self.jobs.add(job)
         job.add_done_callback(self._forget)
@@ -154,7 +152,7 @@ class Sliced:
         """Such code must stay on the event loop's thread."""
         return not type(self).__module__.startswith("sextant.")
 
-    async def _run_stateless(self, work: Callable[[], T], *, is_long: bool) -> T:
+    async def _run_stateless[T](self, work: Callable[[], T], *, is_long: bool) -> T:
         if not is_long:
             return work()
         async with self._in_turn():
@@ -201,14 +199,14 @@ class Sliced:
                 job.cancel()
             raise
 
-    async def _run_on_state(self, work: Callable[[], T], items: int) -> T:
+    async def _run_on_state[T](self, work: Callable[[], T], items: int) -> T:
         """Run ``work`` between two payloads. It goes through so many ``items`` that the component holds."""
         async with self._in_turn():
             if items <= self._items_at_once() or self._may_run_user_code():
                 return work()
             return await _in_slices(work)
 
-    async def _see_through(self, delivery: Awaitable[T]) -> T:
+    async def _see_through[T](self, delivery: Awaitable[T]) -> T:
         """Await the translation and delivery of data that nobody would send again, and put off one cancellation.
 
         The delivery must send through ``_outlet``, so that a stop can end it.
@@ -225,18 +223,18 @@ def orphans_of(component: object) -> Orphans | None:
     return component._orphans if isinstance(component, Sliced) else None  # noqa: SLF001
 
 
-def stale_keys(series: Mapping[K, T], is_stale: Callable[[T], bool]) -> Iterator[K]:
+def stale_keys[K, T](series: Mapping[K, T], is_stale: Callable[[T], bool]) -> Iterator[K]:
     """Yield the keys of the stale series, with checkpoints. The caller may delete each."""
     return (key for key in with_checkpoints(list(series), CHEAP_ITEMS) if is_stale(series[key]))
 
 
-def clear_with_checkpoints(held: dict[K, T]) -> None:
+def clear_with_checkpoints[K, T](held: dict[K, T]) -> None:
     """Empty a large dict. Freeing all its values in one step would be a stall."""
     for _ in with_checkpoints(range(len(held)), CHEAP_ITEMS):
         held.popitem()
 
 
-async def _in_slices(work: Callable[[], T]) -> T:
+async def _in_slices[T](work: Callable[[], T]) -> T:
     return await run_in_slices(work, is_repeatable=False, seconds=LONG_SLICE_SECONDS)
 
 

@@ -23,7 +23,7 @@ BUCKET: Final = b"default"
 SUFFIX: Final = ".taken-over"
 _STAGING: Final = "takeover"
 
-Convert = Callable[[Database, Path], str]
+type Convert = Callable[[Database, Path], str]
 """Durably writes a component's files into a directory, and describes what they hold. Raises ``ValueError``."""
 
 

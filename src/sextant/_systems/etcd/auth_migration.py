@@ -18,7 +18,7 @@ from sextant._systems.etcd.etcd_client import EtcdClient
 from sextant._systems.etcd.migration import FIRST_KEY, MigrationError, MigrationResult, migrate
 from sextant._systems.etcd.ranges import TO_THE_END
 
-Store = EmbeddedEngine | EtcdClient
+type Store = EmbeddedEngine | EtcdClient
 
 
 async def migrate_with_users(

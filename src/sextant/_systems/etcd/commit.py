@@ -30,7 +30,7 @@ AWAITED_SECONDS: Final = 0.002
 MAX_SKIPPED: Final = 64
 
 
-Settle = Callable[[StoreError | None], None]
+type Settle = Callable[[StoreError | None], None]
 """A write's completion callback. It must not raise.
 
 It is called once on the event loop, with the error, or with None if the write is durable and visible.

@@ -1,7 +1,5 @@
 """The queue of superseded log rows, in the order in which compaction frees them."""
 
-# ruff: noqa: SLF001 - one queue is appended to another
-
 from array import array
 from collections import deque
 from typing import Final
@@ -38,7 +36,7 @@ class Garbage:
         if len(self._new_ids) >= _SLICE:
             self._gather()
 
-    def extend(self, later: "Garbage") -> None:
+    def extend(self, later: Garbage) -> None:
         self._gather()
         later._gather()
         self._thresholds.extend(later._thresholds[later._head :])

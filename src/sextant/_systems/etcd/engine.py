@@ -133,8 +133,8 @@ class Compare:
 @dataclass(frozen=True, slots=True)
 class TxnRequest:
     compare: tuple[Compare, ...] = ()
-    success: tuple["Operation", ...] = ()
-    failure: tuple["Operation", ...] = ()
+    success: tuple[Operation, ...] = ()
+    failure: tuple[Operation, ...] = ()
 
 
 Operation = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
@@ -144,7 +144,7 @@ Operation = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
 class TxnResponse:
     revision: int
     succeeded: bool
-    responses: list["RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse"]
+    responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse]
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +209,7 @@ class EngineStatus:
     size_in_use_bytes: int
     version: str
     quota_bytes: int = 0
-    alarms: tuple["Alarm", ...] = ()
+    alarms: tuple[Alarm, ...] = ()
 
 
 class Alarm(Enum):

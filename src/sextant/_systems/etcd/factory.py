@@ -101,13 +101,13 @@ def cluster_at(url: str) -> StoreConfig:
     )
 
 
-def create_engine(config: StoreConfig, _: Deps) -> "EmbeddedEngine | EtcdEngine":
+def create_engine(config: StoreConfig, _: Deps) -> EmbeddedEngine | EtcdEngine:
     if config.endpoints:
         return _etcd_engine(config)
     return _embedded(config.directory, config, EngineOptions(quota_bytes=config.quota_bytes))
 
 
-def create_server(config: StoreServerConfig, _: Deps) -> "StoreServer":
+def create_server(config: StoreServerConfig, _: Deps) -> StoreServer:
     kept = AutoCompaction(config.compact_after_seconds, config.compact_after_revisions)
     options = EngineOptions(config.quota_bytes, kept, progress_seconds=config.progress_seconds, limits=config.limits)
     engine = _embedded(config.directory, config, options, config.etcd_wal)
@@ -155,7 +155,7 @@ def _embedded(
     return local_engine(directory, SystemClock(), options, files, etcd_wal=etcd_wal)
 
 
-def _etcd_engine(config: StoreConfig) -> "EtcdEngine":
+def _etcd_engine(config: StoreConfig) -> EtcdEngine:
     client = importlib.import_module("sextant._systems.etcd.etcd_client")
     tls = None
     if config.ca_file or config.cert_file:
@@ -169,5 +169,5 @@ def _etcd_engine(config: StoreConfig) -> "EtcdEngine":
     return engine
 
 
-STORE: "Factory[StoreConfig, EmbeddedEngine | EtcdEngine]" = Factory("system", "store", StoreConfig, create_engine)
-SERVER: "Factory[StoreServerConfig, StoreServer]" = Factory("system", "store-server", StoreServerConfig, create_server)
+STORE: Factory[StoreConfig, EmbeddedEngine | EtcdEngine] = Factory("system", "store", StoreConfig, create_engine)
+SERVER: Factory[StoreServerConfig, StoreServer] = Factory("system", "store-server", StoreServerConfig, create_server)

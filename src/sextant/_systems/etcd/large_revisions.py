@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.component import Host
@@ -46,8 +46,7 @@ from sextant._systems.etcd.ranges import TO_THE_END, is_in_range
 from sextant._systems.etcd.transaction import Evaluation, Pending, ReadView, count_read, deletions, replacing
 from sextant._systems.etcd.watchable_store import Interest, WatchRegistry, select
 
-T = TypeVar("T")
-Read = Callable[[RangeRequest], Awaitable[RangeResponse]]
+type Read = Callable[[RangeRequest], Awaitable[RangeResponse]]
 # leaves room in the frame for a revoked lease
 _MAX_ROW_BYTES: Final = MAX_BODY_BYTES - 1024
 
@@ -227,14 +226,14 @@ class LargeRevisions:
         if self._writer.error is not None:  # what was read may not be what a reopened log holds
             raise self._writer.error
 
-    def _begin(self, evaluate: Callable[[Draft], Awaitable[T]]) -> asyncio.Future[T]:
+    def _begin[T](self, evaluate: Callable[[Draft], Awaitable[T]]) -> asyncio.Future[T]:
         outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._host.spawn(self._run(evaluate, outcome), name="large revision")
         self._writer.is_held = True
         self.idle.clear()
         return outcome
 
-    async def _run(self, evaluate: Callable[[Draft], Awaitable[T]], outcome: asyncio.Future[T]) -> None:
+    async def _run[T](self, evaluate: Callable[[Draft], Awaitable[T]], outcome: asyncio.Future[T]) -> None:
         draft = Draft(self._hub.clock, self._read)
         try:
             with urgent():  # all other writes wait
@@ -252,7 +251,7 @@ class LargeRevisions:
         self._writer.is_held = False
         await draft.release()
 
-    async def _make(self, draft: Draft, evaluate: Callable[[Draft], Awaitable[T]]) -> T:
+    async def _make[T](self, draft: Draft, evaluate: Callable[[Draft], Awaitable[T]]) -> T:
         await self._after_queued_writes()
         for _ in draft.state.copy_from(self._pending.state):
             await draft.piece.wait()
@@ -283,7 +282,7 @@ class LargeRevisions:
         self._hub.publish_selected(selected)
 
 
-def _fail(outcome: asyncio.Future[T], error: StoreError) -> None:
+def _fail[T](outcome: asyncio.Future[T], error: StoreError) -> None:
     if not outcome.done():
         outcome.set_exception(error)
         outcome.exception()  # nobody awaits the expiry of a lease; a failed log reports itself

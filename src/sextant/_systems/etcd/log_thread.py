@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._systems.etcd.disk.frame_hash import hash_frames
 from sextant._systems.etcd.disk.wal import SegmentLog
@@ -13,8 +13,6 @@ from sextant._systems.etcd.log import Log, Row
 from sextant._systems.etcd.mvcc import HistoryLimits
 from sextant._systems.etcd.ranges import wants_all
 from sextant._systems.etcd.recovery import Booted, boot
-
-T = TypeVar("T")
 
 
 class LogThread:
@@ -72,5 +70,5 @@ class LogThread:
         before = await self.run(self._log.read_at, key, range_end, first - 1)
         return rows, await self.run(lambda: {kv.key: kv for kv in before})
 
-    async def run(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)

@@ -6,7 +6,6 @@ writes is evaluated, as in etcd, and while a read is repeated because its revisi
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from sextant._shared.foundation.concurrency.timeslices import TimeSlice, run_in_slices
 from sextant._systems.etcd.engine import KeyValue, RangeRequest, RangeResponse, TxnRequest, TxnResponse
@@ -15,8 +14,6 @@ from sextant._systems.etcd.lease import Lessor
 from sextant._systems.etcd.long_results import finish_with_checkpoints
 from sextant._systems.etcd.mvcc import Commit, State
 from sextant._systems.etcd.transaction import Evaluation, History, ReadView, ViewLostError, writes_of
-
-T = TypeVar("T")
 
 
 class LongRanges:
@@ -38,7 +35,7 @@ class LongRanges:
         async with self._large.holding_writes():
             return await evaluate()
 
-    async def _beside_writes(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def _beside_writes[T](self, read: Callable[[], Awaitable[T]]) -> T:
         try:
             return await read()
         except ViewLostError:

@@ -5,8 +5,6 @@ revision r is the one replaced by its first change after r. Reads below ``floor`
 revisions below ``compact_revision`` are gone.
 """
 
-# ruff: noqa: SLF001 - a state and its draft are of one class
-
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterator
@@ -326,7 +324,7 @@ class State:
 
     # A large revision is applied to a draft, which no reader sees. The generators yield after each slice of work.
 
-    def copy_from(self, other: "State") -> Iterator[None]:
+    def copy_from(self, other: State) -> Iterator[None]:
         """Make this new state a draft of the revision after ``other``'s: the same keys, but no history."""
         self.revision = self.floor = other.revision + 1
         self.current = other.current.copy()
@@ -362,7 +360,7 @@ class State:
             yield removed
         self._keys[low:high] = kept
 
-    def swap(self, draft: "State") -> None:
+    def swap(self, draft: State) -> None:
         """Make ``draft`` visible in one step, and leave the old keys and history in it for ``release``."""
         self.revision = self.floor = draft.revision
         self.garbage.extend(draft.garbage)

@@ -9,7 +9,7 @@ from sextant._systems.etcd.errors import CorruptLogError
 from sextant._systems.etcd.log import TOMBSTONE, Log, Row
 from sextant._systems.etcd.mvcc import EMPTY_REVISION, Commit, HistoryLimits, State, revision_of, sub_of
 
-Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]]
+type Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]]
 """The state recovered from a log: keys, leases, meta values and documents."""
 
 

@@ -18,7 +18,7 @@ from sextant._systems.etcd.etcd_api.grpc_services import GrpcServices
 from sextant._systems.etcd.etcd_api.methods import Methods
 from sextant._systems.etcd.gateway import Gateway
 
-Listeners = Sequence[TCPListener | UnixListener]
+type Listeners = Sequence[TCPListener | UnixListener]
 # etcd's. Nothing listens there, but clients expect every member to have one.
 _DEFAULT_PEER_URL = "http://localhost:2380"
 

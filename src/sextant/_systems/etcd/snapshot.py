@@ -46,7 +46,7 @@ class Snapshot:
         self.size = size
 
     @classmethod
-    def take(cls, log: Log, scratch: Path) -> "Snapshot":
+    def take(cls, log: Log, scratch: Path) -> Snapshot:
         """Take a snapshot of ``log``, in a temporary file in the directory ``scratch``."""
         file = tempfile.TemporaryFile(buffering=CHUNK_BYTES, dir=scratch, prefix=SCRATCH_PREFIX)  # noqa: SIM115 - kept
         try:

@@ -31,7 +31,7 @@ from sextant._systems.etcd.long_results import finish_with_checkpoints
 from sextant._systems.etcd.mvcc import MAX_SUB, Commit, HistoryInLogError, State
 from sextant._systems.etcd.ranges import finish, is_in_range
 
-History = Mapping[RangeRequest, list[KeyValue]]
+type History = Mapping[RangeRequest, list[KeyValue]]
 # what all ranges of one transaction may return: each may be as large as the store, and all are held at once
 MAX_READ_BYTES: Final = 256 << 20
 _KEYS_AT_ONCE: Final = 2000

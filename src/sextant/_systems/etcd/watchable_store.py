@@ -35,7 +35,7 @@ SLICE_BYTES: Final = 1 << 20
 SLICE_ROWS = 10_000
 _event: Final = maker(Event)
 
-Interest = tuple[bytes, bytes, bool, bool, bool]
+type Interest = tuple[bytes, bytes, bool, bool, bool]
 
 
 class ReadLog(Protocol):
@@ -78,14 +78,14 @@ class WatchRegistry:
         """The number of unsynced watches, which are catching up from history."""
         return sum(not watch.is_synced for group in self._groups.values() for watch in group)
 
-    def open(self, request: WatchRequest) -> "StoreWatch":
+    def open(self, request: WatchRequest) -> StoreWatch:
         if self._closed is not None:
             raise self._closed
         watch = StoreWatch(self, request)
         self._groups.setdefault(watch.interest, set()).add(watch)
         return watch
 
-    def remove(self, watch: "StoreWatch") -> None:
+    def remove(self, watch: StoreWatch) -> None:
         group = self._groups.get(watch.interest)
         if group is not None:
             group.discard(watch)
@@ -133,7 +133,7 @@ class WatchRegistry:
                 watch.end(error)
         self._groups.clear()
 
-    def _deliver(self, group: set["StoreWatch"], batch: WatchBatch, first_revision: int) -> None:
+    def _deliver(self, group: set[StoreWatch], batch: WatchBatch, first_revision: int) -> None:
         size = sum(len(event.kv.key) + len(event.kv.value) for event in batch.events)
         for watch in group:
             watch.offer(batch, first_revision, size)

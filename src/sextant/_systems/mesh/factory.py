@@ -9,19 +9,20 @@ from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.registry import Deps, Factory, Registry
 from sextant._shared.kube.client.endpoint import connect
 from sextant._shared.kube.client.kubeconfig import load_client_config, load_file
-from sextant._systems import mesh
 from sextant._systems.mesh.server.config import MeshConfig
 from sextant._systems.mesh.server.standby import Standby, can_stand_by
 
 if TYPE_CHECKING:
+    from sextant._systems.mesh.model import patches
     from sextant._systems.mesh.server import pilot
 else:
+    patches = DeferredModule("sextant._systems.mesh.model.patches")
     pilot = DeferredModule("sextant._systems.mesh.server.pilot")
 
 PATCH_KIND: Final = "xds_patch"
 
 
-def load_patch(name: str) -> "mesh.Patch":
+def load_patch(name: str) -> patches.Patch:
     """Load a Python patch for Envoy configuration, by entry point name or from ``FILE.py:CLASS``."""
     file, _, attribute = name.rpartition(":")
     if file:
@@ -31,7 +32,7 @@ def load_patch(name: str) -> "mesh.Patch":
         registry.load_entry_points()
         factory = registry.get(PATCH_KIND, name)
         patch = factory.create(factory.default_config(), {})
-    if not isinstance(patch, mesh.Patch):
+    if not isinstance(patch, patches.Patch):
         raise ConfigError(f"{name} is not a subclass of sextant.mesh.Patch")
     return patch
 

@@ -22,7 +22,7 @@ from sextant._systems.prometheus.rules.groups import Group
 from sextant._systems.prometheus.rules.loader import Defaults, load_groups
 from sextant._systems.prometheus.tsdb.core.options import DAY, Options
 
-Stamp = Mapping[str, tuple[int, int]]
+type Stamp = Mapping[str, tuple[int, int]]
 
 
 @dataclass(frozen=True, slots=True)

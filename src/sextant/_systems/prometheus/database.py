@@ -17,9 +17,9 @@ from sextant._systems.prometheus.promql import Engine, Limits, ParserOptions, Re
 from sextant._systems.prometheus.tsdb.core.errors import Corruption
 from sextant._systems.prometheus.tsdb.readonly import ReadOnlyStorage
 
-Time = datetime | float | str
+type Time = datetime | float | str
 """A datetime (UTC if naive), Unix seconds, or a string such as ``2026-01-31T12:00:00Z``."""
-Duration = timedelta | float | str
+type Duration = timedelta | float | str
 """A timedelta, seconds, or a string such as ``1m30s``."""
 
 _EVER: Final = 1 << 62

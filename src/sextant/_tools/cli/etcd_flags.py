@@ -8,7 +8,7 @@ import difflib
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -29,8 +29,7 @@ from sextant._systems.etcd.validation import RequestLimits
 from sextant._tools.cli.cipher_suites import tls12_ciphers
 from sextant._tools.cli.durations import parse_duration
 
-T = TypeVar("T")
-Values = dict[str, str]
+type Values = dict[str, str]
 
 
 def _words(text: str) -> frozenset[str]:
@@ -321,7 +320,7 @@ def _listed(flags: Values, name: str) -> tuple[str, ...]:
 # values: each of these raises ValueError with what is allowed
 
 
-def _parsed(flags: Values, name: str, parse: Callable[[str], T], *, default: T) -> T:
+def _parsed[T](flags: Values, name: str, parse: Callable[[str], T], *, default: T) -> T:
     text = flags.get(name, "")
     try:
         return parse(text) if text else default

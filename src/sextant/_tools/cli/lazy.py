@@ -51,7 +51,7 @@ class LazyGroup(Group):
             with formatter.section(title):
                 formatter.write_dl([(name, listed[name]) for name in commands if name in listed])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         from click.shell_completion import CompletionItem
 
         named = [

@@ -28,7 +28,7 @@ local_exec_option = click.option(
 )
 
 
-def with_programs(read_options: Callable[[], "SessionOptions"], flags: Mapping[str, Any]) -> "SessionOptions":
+def with_programs(read_options: Callable[[], SessionOptions], flags: Mapping[str, Any]) -> SessionOptions:
     """Return the session's options with the programs of ``--local``."""
     if is_windows():
         require_linux("--local")
@@ -65,7 +65,7 @@ def _commands(texts: Sequence[str]) -> dict[str, tuple[str, ...]]:
     return commands
 
 
-def conclude(local: "LocalPods", code: int, report: Path | None, *, has_failed: bool) -> int:
+def conclude(local: LocalPods, code: int, report: Path | None, *, has_failed: bool) -> int:
     """Report on the programs and return the exit code. A command cannot pass if one of them never ran."""
     from sextant._shared.foundation.secrets import mask_secrets
     from sextant._tools.cli.output import show

@@ -80,7 +80,7 @@ class CommandRun:
             await self._examine(running.client, code)
             return code
 
-    async def _examine(self, client: "RestClient", code: int, hint: str = "") -> None:
+    async def _examine(self, client: RestClient, code: int, hint: str = "") -> None:
         if not (self._has_failed(code) or self._report):
             return
         from sextant._tools.testkit.report import summarize

@@ -2,14 +2,13 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
 if TYPE_CHECKING:
     from sextant._tools.project.trust.approval import Trust
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 _OPTIONS = (
     click.option(
         "--allow-path",
@@ -29,13 +28,13 @@ _OPTIONS = (
 )
 
 
-def trust_options(command: Command) -> Command:
+def trust_options[Command: Callable[..., Any]](command: Command) -> Command:
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
 
 
-def take_trust(flags: dict[str, Any]) -> "Trust":
+def take_trust(flags: dict[str, Any]) -> Trust:
     from sextant._tools.project.trust import asking
 
     return asking.take_trust(flags)

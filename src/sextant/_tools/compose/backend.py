@@ -10,7 +10,7 @@ All calls block, and several threads may make them at once. Upstream counterpart
 import enum
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.compose.context import Context
@@ -42,12 +42,11 @@ class Container(Protocol):
     def is_active(self) -> bool: ...
 
 
-C = TypeVar("C", bound=Container)
-Dependencies = Mapping[str, JSONObject]
+type Dependencies = Mapping[str, JSONObject]
 """The entries of a ``depends_on`` in their long form, by service."""
 
 
-class Service(NamedTuple, Generic[C]):
+class Service[C: Container](NamedTuple):
     """Some containers of a service, or a single one-off. A workload that is scaled to 0 is a service without any."""
 
     name: str
@@ -70,7 +69,7 @@ class Status(NamedTuple):
     health: str = ""
 
 
-class Exit(NamedTuple, Generic[C]):
+class Exit[C: Container](NamedTuple):
     """The end of a container's run."""
 
     container: C
@@ -96,7 +95,7 @@ class AnonymousVolumes(enum.Enum):
     DELETE = enum.auto()
 
 
-class Follower(Protocol[C]):
+class Follower[C: Container](Protocol):
     """Prints containers' output through their restarts and replacements."""
 
     def exits(self, comeback_seconds: float = 0, *, is_endless: bool = False) -> Iterator[Exit[C]]:
@@ -110,7 +109,7 @@ class Follower(Protocol[C]):
         """End ``exits`` after the ends that are known. Any thread or signal handler may call this."""
 
 
-class Lifecycle(Protocol[C]):
+class Lifecycle[C: Container](Protocol):
     """The part of a backend that starts, stops and removes existing services. ``steps`` calls it in the right order."""
 
     @property
@@ -129,7 +128,7 @@ class Lifecycle(Protocol[C]):
         """Return an iterator that yields whenever ``statuses`` may have changed, from this call on."""
 
 
-class Backend(Lifecycle[C], Protocol[C]):
+class Backend[C: Container](Lifecycle[C], Protocol):
     """One project in one form."""
 
     ps_headers: Mapping[str, str]
@@ -172,22 +171,22 @@ class Backend(Lifecycle[C], Protocol[C]):
 
     # --- changing -----------------------------------------------------------------------------------------------------
 
-    def prepare_run(self, creation: "Creation") -> list[Service[C]]:
+    def prepare_run(self, creation: Creation) -> list[Service[C]]:
         """Provide what the container of ``run`` needs, and return the dependencies that are to be started for it."""
 
     def restart_all(self, services: Sequence[Service[C]], grace_seconds: int | None) -> None:
         """Restart services in the order of their dependencies."""
 
-    def taking_down(self, services: Sequence[Service[C]], request: "TakeDown") -> AbstractContextManager[None]:
+    def taking_down(self, services: Sequence[Service[C]], request: TakeDown) -> AbstractContextManager[None]:
         """Enclose the calls of ``stop`` and ``remove``. Then remove the networks, and what the request asks for."""
 
     # --- reaching into a container ------------------------------------------------------------------------------------
 
-    def execute(self, container: C, process: "Process") -> int: ...
+    def execute(self, container: C, process: Process) -> int: ...
 
-    def run(self, request: "Run") -> int:
+    def run(self, request: Run) -> int:
         """Run the one-off that ``prepare_run`` was called for. Return its exit code, or print its ID if detached."""
 
-    def copy_in(self, container: C, copy: "Copy") -> None: ...
+    def copy_in(self, container: C, copy: Copy) -> None: ...
 
-    def copy_out(self, container: C, copy: "Copy") -> None: ...
+    def copy_out(self, container: C, copy: Copy) -> None: ...

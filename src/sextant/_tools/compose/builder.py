@@ -21,7 +21,7 @@ from sextant._tools.project.errors import DevError
 from sextant._tools.project.pipeline.release_builder import ReleaseBuilder
 from sextant._tools.project.sources.project import Source
 
-Event = Callable[[str, str, str], None]
+type Event = Callable[[str, str, str], None]
 """Gets the kind, name and status of a step, as in ``Image shop-web Built``."""
 
 

@@ -46,7 +46,7 @@ class Context:
         return self.definition.name if self.definition else ""
 
     @property
-    def trust(self) -> "Trust":
+    def trust(self) -> Trust:
         from sextant._tools.project.trust.asking import trust_at_terminal
 
         settings = self.settings

@@ -50,7 +50,7 @@ class Definition:
     files: list[Path]
     model: Model
     boundary: Boundary
-    original: "Definition | None" = None
+    original: Definition | None = None
     """What it was before one service was changed for a one-off, which does not concern the others."""
     has_all_resources: bool = False
     """Whether ``up`` also creates the networks and volumes that no service uses."""
@@ -108,7 +108,7 @@ class Definition:
             if name and owners.setdefault(name, key) != key:
                 raise DevError(f'services.{key}: container name "{name}" is already in use by service {owners[name]}')
 
-    def changing(self, service: str, **keys: object) -> "Definition":
+    def changing(self, service: str, **keys: object) -> Definition:
         services = self.services | {service: self.services[service] | keys}
         return replace(self, model=replace(self.model, document=self.model.document | {"services": services}))
 

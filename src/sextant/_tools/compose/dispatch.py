@@ -9,7 +9,7 @@ is imported. Otherwise the API server tells which record is the project's, and w
 import contextlib
 import enum
 from collections.abc import Callable, Collection, Coroutine, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from sextant._tools.compose.backend import Backend
 from sextant._tools.compose.containers.backend import ContainerBackend
@@ -24,8 +24,6 @@ from sextant._tools.project.errors import DevError
 if TYPE_CHECKING:
     from sextant._tools.compose.cluster.blocking import BlockingSession
     from sextant._tools.compose.cluster.session import Session
-
-Result = TypeVar("Result")
 
 
 class Need(enum.IntEnum):
@@ -77,7 +75,7 @@ def open_for_up(settings: Settings, services: Collection[str]) -> ContainerBacke
     return ContainerBackend(finder.project, Takeover(finder.project, services))
 
 
-def open_session(settings: Settings) -> "BlockingSession":
+def open_session(settings: Settings) -> BlockingSession:
     """Return a session with the API server. The caller closes it."""
     from sextant._tools.compose.cluster.blocking import BlockingSession
     from sextant._tools.compose.cluster.session import Session
@@ -86,7 +84,7 @@ def open_session(settings: Settings) -> "BlockingSession":
     return BlockingSession(Session(settings))
 
 
-def run_in_session(settings: Settings, work: Callable[["Session"], Coroutine[Any, Any, Result]]) -> Result:
+def run_in_session[Result](settings: Settings, work: Callable[[Session], Coroutine[Any, Any, Result]]) -> Result:
     """Run the coroutine of a command that does not depend on who runs a project."""
     with contextlib.closing(open_session(settings)) as cluster:
         return cluster.call(work(cluster.session))
@@ -174,7 +172,7 @@ class _Finder:
         self.has_workloads = cluster.call(search)
         self.has_containers = bool(project.containers(all=True, one_offs=True))
 
-    def _open_session(self) -> "BlockingSession":
+    def _open_session(self) -> BlockingSession:
         self._cluster = open_session(self.project.settings)
         self._cluster.session.output = self.project.output
         return self._cluster

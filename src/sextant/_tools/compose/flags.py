@@ -67,13 +67,13 @@ RemoveOrphans = Annotated[
 WAIT_SUMMARY = "Return once the services are running, and healthy if they have a check."
 
 
-def declaration_of(field: "dataclasses.Field[Any]") -> Flag | Argument | None:
+def declaration_of(field: dataclasses.Field[Any]) -> Flag | Argument | None:
     """Return how a field is given on the command line, or None if the code alone sets it."""
     annotations = getattr(field.type, "__metadata__", ())
     return annotations[0] if annotations else None
 
 
-def refuse_excluded_flags(options: "DataclassInstance") -> None:
+def refuse_excluded_flags(options: DataclassInstance) -> None:
     given = _given_flags(options)
     for flag in given.values():
         for other in flag.excludes.split():
@@ -81,7 +81,7 @@ def refuse_excluded_flags(options: "DataclassInstance") -> None:
                 raise RefusalError(f"{flag.long_name} and {given[other].long_name} are incompatible")
 
 
-def _given_flags(options: "DataclassInstance") -> dict[str, Flag]:
+def _given_flags(options: DataclassInstance) -> dict[str, Flag]:
     """Return the flags that have a value, by the names of their fields."""
     given = {}
     for field in dataclasses.fields(options):

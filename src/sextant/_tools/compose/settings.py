@@ -3,14 +3,13 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Annotated, Self
 
 from sextant._tools.compose.flags import Flag
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-Options = TypeVar("Options", bound="DataclassInstance")
 Progress = Annotated[
     str | None,
     Flag("--progress", "auto and tty are plain.", choices="auto tty plain json quiet", variable="COMPOSE_PROGRESS"),
@@ -66,7 +65,7 @@ class Settings:
         return replace(self, progress="quiet") if is_quiet else self
 
 
-class Command(Generic[Options]):
+class Command[Options: DataclassInstance]:
     """Joins a record of options to the function that takes it, which returns its exit code or None for 0."""
 
     def __init__(self, options: type[Options], run: Callable[[Settings, Options], int | None]) -> None:

@@ -3,13 +3,9 @@
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Generic, TypeVar
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
-class Background(threading.Thread, Generic[Result]):
+class Background[Result](threading.Thread):
     """Calls a function at once. ``result`` waits for it, and raises what it has raised."""
 
     def __init__(self, work: Callable[[], Result]) -> None:
@@ -31,7 +27,7 @@ class Background(threading.Thread, Generic[Result]):
         return self._result
 
 
-def in_parallel(act: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+def in_parallel[Item, Result](act: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """Return the results in order. The first failure is raised after all calls have ended."""
     calls = [Background(partial(act, item)) for item in items]
     for call in calls:

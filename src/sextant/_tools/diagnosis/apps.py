@@ -137,7 +137,7 @@ class App:
         return _project_of(self.obj) if is_service else ObjectRef("Namespace", "", self.ref.namespace)
 
     @cached_property
-    def others(self) -> "list[App]":
+    def others(self) -> list[App]:
         return [other for other in self.snapshot.derived(projects)[self.project][:_MAX_OTHERS] if other.ref != self.ref]
 
     @property
@@ -283,7 +283,7 @@ class App:
         return f".{path.removeprefix(self.folder)}" if is_inside else path
 
     @property
-    def dependencies(self) -> "dict[App, str]":
+    def dependencies(self) -> dict[App, str]:
         """Its ``depends_on``, with each condition."""
         wanted = dict(
             entry.partition("=")[::2] for entry in listed_names(self.obj, projects_module.DEPENDS_ON_ANNOTATION)

@@ -59,7 +59,7 @@ from sextant._tools.diagnosis.signatures import REJECTED_LOGIN
 from sextant._tools.diagnosis.snapshot import FailingSpan, LogTail, PortState, Snapshot, Unreadable
 from sextant._tools.diagnosis.suspicions import stray_characters
 
-SocketReader = Callable[[JSONObject], Awaitable[Sequence[tuple[str, int]]]]
+type SocketReader = Callable[[JSONObject], Awaitable[Sequence[tuple[str, int]]]]
 
 MAX_WORKLOADS = 200
 _MAX_NEIGHBOURS = 8

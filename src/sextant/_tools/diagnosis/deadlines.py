@@ -2,13 +2,11 @@
 
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import TypeVar
 
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.wire.http.messages import TransportError
 
 SHORT_SECONDS = 10.0
-_Result = TypeVar("_Result")
 
 
 class NodeDeadline:
@@ -21,7 +19,7 @@ class NodeDeadline:
         self._seconds = seconds
         self._is_stalled = False
 
-    async def run(self, request: Callable[[float], Awaitable[_Result]]) -> _Result:
+    async def run[Result](self, request: Callable[[float], Awaitable[Result]]) -> Result:
         """Call ``request`` with its timeout. The API server's own timeout becomes a ``TimeoutError`` too."""
         try:
             result = await request(min(self._seconds, SHORT_SECONDS) if self._is_stalled else self._seconds)

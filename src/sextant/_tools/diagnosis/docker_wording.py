@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import replace
-from typing import TypeVar
 
 from sextant._shared.kube.kinds.docker_annotations import annotation
 from sextant._shared.kube.kinds.projects import COMPOSE_PROJECT_ANNOTATION
@@ -16,7 +15,6 @@ from sextant._tools.diagnosis.rules.crash import FINISHES
 from sextant._tools.diagnosis.signatures import SIGNATURES
 from sextant._tools.diagnosis.snapshot import Snapshot
 
-_Observation = TypeVar("_Observation", Evidence, Fact)
 _REMEDIES = {
     "read-only": "Add a tmpfs or a volume for that path in {file}, or remove read_only or :ro.",
     "port-in-use": "Start that server only once, or give it another port; network_mode: host shares the machine's.",
@@ -93,7 +91,7 @@ def translated(snapshot: Snapshot, finding: Finding) -> Finding:
     )
 
 
-def _reworded_evidence(app: App, evidence: _Observation) -> _Observation:
+def _reworded_evidence[Observation: (Evidence, Fact)](app: App, evidence: Observation) -> Observation:
     if evidence.source not in ("spec", "connection", "change"):
         return evidence
     text = _reworded(app, evidence.text)

@@ -39,16 +39,16 @@ class _Node:
     order: int
     reach: dict[ObjectRef, None]
     rule: Rule = _URL_RULE
-    parent: "_Node | None" = None
-    children: "list[_Node]" = field(default_factory=list)
+    parent: _Node | None = None
+    children: list[_Node] = field(default_factory=list)
 
-    def root(self) -> "_Node":
+    def root(self) -> _Node:
         node = self
         while node.parent:
             node = node.parent
         return node
 
-    def tree(self) -> "list[_Node]":
+    def tree(self) -> list[_Node]:
         nodes = [self]
         for node in nodes:
             nodes += node.children

@@ -17,7 +17,7 @@ from sextant._shared.foundation.formats.loglines.levels import ERROR, WARN, seve
 from sextant._shared.foundation.terminal import without_colours
 from sextant._tools.diagnosis.signatures import SIGNATURES
 
-Level = Literal["", "info", "warning", "error"]
+type Level = Literal["", "info", "warning", "error"]
 
 _TIMESTAMP = re.compile(r"\[?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d[\d.,]*(?:Z| UTC| ?[+-]\d\d:?\d\d)?\]?[ :-]*")
 _PROBER = re.compile(r"kube-probe|Prometheus/")

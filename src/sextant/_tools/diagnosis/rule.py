@@ -9,7 +9,7 @@ from sextant._tools.diagnosis.findings import Finding
 from sextant._tools.diagnosis.snapshot import Snapshot
 
 KIND = "diagnosis_rule"
-Check = Callable[[Snapshot], Iterable[Finding]]
+type Check = Callable[[Snapshot], Iterable[Finding]]
 
 
 class Trait(Flag):

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
@@ -17,10 +17,9 @@ from sextant._tools.diagnosis.findings import ObjectRef, Weight
 from sextant._tools.diagnosis.namespaces import selects_labels
 from sextant._tools.diagnosis.outcomes import route_of
 
-T = TypeVar("T")
-Objects = Sequence[JSONObject]
-PortState = Literal["open", "closed", "loopback"]
-Verdict = Literal["fails-requests", "repeated", "final", "isolated", "harmless"]
+type Objects = Sequence[JSONObject]
+type PortState = Literal["open", "closed", "loopback"]
+type Verdict = Literal["fails-requests", "repeated", "final", "isolated", "harmless"]
 
 LOG_SECONDS = 300
 """How far back the log of a ready container is read."""
@@ -398,7 +397,7 @@ class Snapshot:
         found = self.get("Namespace", "", name)
         return not found or selects_labels(selector, meta.labels(found), has_more=name in self.undeclared)
 
-    def derived(self, compute: "Callable[[Snapshot], T]") -> T:
+    def derived[T](self, compute: Callable[[Snapshot], T]) -> T:
         """Return ``compute(self)``, computed once per snapshot. Rules share indexes this way."""
         if compute not in self._derived:
             self._derived[compute] = compute(self)
@@ -436,10 +435,7 @@ class Snapshot:
         return ((kind, obj) for kind, objects in self.objects.items() if kind != "Event" for obj in objects)
 
 
-K = TypeVar("K")
-
-
-def group(pairs: Iterable[tuple[K, T]]) -> dict[K, list[T]]:
+def group[K, T](pairs: Iterable[tuple[K, T]]) -> dict[K, list[T]]:
     """Group the values of ``pairs`` by their keys, keeping their order."""
     groups: defaultdict[K, list[T]] = defaultdict(list)
     for key, value in pairs:

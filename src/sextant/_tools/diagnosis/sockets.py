@@ -15,7 +15,7 @@ from sextant._shared.kube.kinds.pod_ports import DEBUG_PORT_ANNOTATION, FIRST_EP
 
 _RESOLVER = "127.0.0.11"
 """Where the node answers a Compose service's lookups, as Docker does."""
-Sockets = Sequence[tuple[str, int]]
+type Sockets = Sequence[tuple[str, int]]
 
 
 async def application_sockets(pod: JSONObject) -> Sockets:

@@ -32,7 +32,7 @@ class URL:
     path: str
 
     @classmethod
-    def parse(cls, text: str) -> "URL":
+    def parse(cls, text: str) -> URL:
         try:
             parts = urlsplit(text)
             port = parts.port or {"http": 80, "https": 443}.get(parts.scheme)

@@ -29,7 +29,7 @@ class Call:
     metadata: JSONObject
 
     @classmethod
-    async def read(cls, request: Request) -> "Call":
+    async def read(cls, request: Request) -> Call:
         info = resolve(request.method, request.path, request.query())
         has_object = info.verb in _WRITE_VERBS and info.subresource not in _CONNECTIONS
         metadata = _member(await request.body(_MAX_BODY_BYTES), request.headers, "metadata") if has_object else {}

@@ -9,8 +9,8 @@ from typing import Any
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.explore.records import Lifetime, ObjectId, Record
 
-Fields = dict[str, str]
-State = dict[ObjectId, list[Fields]]
+type Fields = dict[str, str]
+type State = dict[ObjectId, list[Fields]]
 """Objects by canonical name. Those whose names were generated from the same prefix share an entry."""
 
 _PLACEHOLDERS = (

@@ -16,7 +16,7 @@ from sextant._shared.foundation.children.processes import Child
 from sextant._shared.foundation.clock import SystemClock
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-Start = Callable[[int], Awaitable[Child]]
+type Start = Callable[[int], Awaitable[Child]]
 """Starts a worker with this descriptor as its standard input."""
 
 _CAN_PASS_SOCKETS = sys.platform != "win32"

@@ -14,7 +14,7 @@ class ObjectId(NamedTuple):
     name: str
 
     @classmethod
-    def of(cls, obj: JSONObject) -> "ObjectId":
+    def of(cls, obj: JSONObject) -> ObjectId:
         metadata = obj["metadata"]
         return cls(obj["apiVersion"].rpartition("/")[0], obj["kind"], metadata.get("namespace", ""), metadata["name"])
 

@@ -27,7 +27,7 @@ class Result:
     reason: str = "the exploration ended first"
     differences: list[Difference] = field(default_factory=list)
     record: Record | None = None
-    duplicate_of: "Result | None" = None
+    duplicate_of: Result | None = None
     """The confirmed finding with the same symptoms."""
     causes: dict[Difference, list[Write]] = field(default_factory=dict)
 

@@ -53,9 +53,9 @@ _WRAPPER = textwrap.TextWrapper(110, break_long_words=False, break_on_hyphens=Fa
 _MARKUP = re.compile(r"[^A-Za-z\d ,'./-]|(?<=[wW]{3})\.")  # GitHub links what starts with www
 """What the summary, which is a heading in Markdown, does not take from foreign text."""
 
-Item = tuple[str, ...]
+type Item = tuple[str, ...]
 """A line, followed by its details."""
-_Remarks = dict[ObjectRef | None, list[str]]
+type _Remarks = dict[ObjectRef | None, list[str]]
 """The lines about each object's restart, notes and gaps."""
 _REMARK = re.compile(r"    ([*?!]|~ restarts) ")
 

@@ -3,13 +3,10 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
-from typing import TypeVar
 
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.snapshot import group
 from sextant._tools.plan.report import Entry
-
-T = TypeVar("T")
 
 _MOST_UNFOLDED = 3
 _POD_NAME = re.compile(r'[Pp]ods? "[^"]*"')
@@ -36,7 +33,7 @@ def _without_names(text: str, ref: ObjectRef) -> str:
     return text
 
 
-def folded(findings: Sequence[T], cause: Callable[[T], Hashable]) -> list[list[T]]:
+def folded[T](findings: Sequence[T], cause: Callable[[T], Hashable]) -> list[list[T]]:
     """Put findings of one cause into one group, if there are more than three. Each other one is a group of its own."""
     groups: list[list[T]] = []
     for alike in group((cause(one), one) for one in findings).values():

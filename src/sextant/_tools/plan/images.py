@@ -1,15 +1,12 @@
 """Reads the configurations of images from their registries, anonymously and without their layers."""
 
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
 from sextant._shared.images.oci.reference import Reference, is_digest
 from sextant._tools.plan.gitops.downloads import Downloads, FetchError, verify
 from sextant._tools.plan.tools import UnavailableError
-
-T = TypeVar("T")
 
 _MANIFEST_TYPES = (
     "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, "
@@ -103,7 +100,7 @@ def _digest(descriptor: _Descriptor) -> str:
     return descriptor.digest
 
 
-async def _document(downloads: Downloads, base: str, path: str, shape: type[T]) -> T:
+async def _document[T](downloads: Downloads, base: str, path: str, shape: type[T]) -> T:
     body = (await downloads.get(f"{base}/{path}", f"{_MANIFEST_TYPES}, */*", base)).body
     if (name := path.partition("/")[2]).startswith("sha256:"):
         verify(body, name, "a document of its registry")

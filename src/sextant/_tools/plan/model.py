@@ -61,7 +61,7 @@ class Snapshot:
         return not any(gap.resource in names and gap.namespace in {"", namespace} for gap in self.gaps)
 
 
-RefusedBy = Literal[
+type RefusedBy = Literal[
     "admission", "conflict", "dependency", "disruption budget", "drain", "field ownership", "helm", "hook",
     "immutable field", "kubectl", "limit range", "missing namespace", "Pod Security", "policy", "quota",
     "release ownership", "rendering", "sync wave", "unknown API", "validation",

@@ -10,7 +10,7 @@ from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.wire.http.messages import ClientResponse, ClientStream, Headers, Transport, TransportError
 from sextant._tools.plan.model import PlanError
 
-Pairs = Iterable[tuple[str, str]]
+type Pairs = Iterable[tuple[str, str]]
 
 
 def read_only(client: RestClient) -> RestClient:

@@ -34,7 +34,7 @@ class Write(msgspec.Struct, frozen=True):
     fields: tuple[FieldChange, ...] = ()
     """Those that differ, or that a created object sets. ``truncated`` means that there are more."""
     truncated: bool = False
-    predecessor: "Write | msgspec.UnsetType" = msgspec.UNSET
+    predecessor: Write | msgspec.UnsetType = msgspec.UNSET
     """Of a generated ConfigMap, the deleted one with another hash, and the fields in which this one differs."""
     hook: bool | msgspec.UnsetType = msgspec.UNSET
     """True for a hook, whose fields are those in which its manifests differ."""

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import TypeVar
 
 import orjson
 
@@ -26,7 +25,6 @@ from sextant._tools.plan.skipped import Skipped
 
 __all__ = ["FORBIDDEN", "MAX_NODES", "MAX_OBJECTS", "MAX_PODS", "read_only", "read_snapshot"]
 
-T = TypeVar("T")
 
 MAX_PODS = 50_000
 MAX_NODES = 2_000
@@ -271,7 +269,7 @@ class _Reader:
             self._progress(f"Reading the cluster: {self._total:,} {noun} so far")
 
 
-async def _each(work: Callable[..., Awaitable[T]], items: Iterable[object]) -> list[T]:
+async def _each[T](work: Callable[..., Awaitable[T]], items: Iterable[object]) -> list[T]:
     """Run ``work`` on a few items at a time. The first error cancels the rest and is raised alone."""
     slots = asyncio.Semaphore(_CONCURRENCY)
 

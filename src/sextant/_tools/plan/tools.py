@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from subprocess import PIPE
 from tempfile import TemporaryFile
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.programs import Outcome, started_program
@@ -26,8 +26,6 @@ _INHERITED = frozenset(
     {"PATH", "SYSTEMROOT", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "GIT_SSL_CAINFO"}
 )
 
-T = TypeVar("T")
-
 
 class UnavailableError(SextantError):
     """Something cannot be rendered or evaluated here, though the cluster may manage. It is reported as not checked."""
@@ -43,7 +41,7 @@ class Tools:
         self._processes = asyncio.Semaphore(min(os.cpu_count() or 1, _MAX_PROCESSES))
         self._tasks: dict[Hashable, asyncio.Task[Any]] = {}
 
-    async def once(self, key: Hashable, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def once[T](self, key: Hashable, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Give all callers with this key the result, or the error, of one run of ``work``."""
         if key not in self._tasks:
             self._tasks[key] = asyncio.create_task(work())

@@ -15,7 +15,7 @@ import msgspec
 from sextant._tools.plan.grouping import folded, lasting_details
 from sextant._tools.plan.report import Acceptance, Entry, Report, Restart, Unchecked
 
-Finding = Entry | Restart | Unchecked
+type Finding = Entry | Restart | Unchecked
 
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"  # the alphabet of generated names
 _GENERATED_POD = re.compile(rf'(\b[Pp]ods?[ /]"?[a-z\d.-]{{1,253}}?)(-{_RANDOM}{{6,10}})?-{_RANDOM}{{5}}(?![\w-])')

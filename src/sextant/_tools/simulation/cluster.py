@@ -84,7 +84,7 @@ class ClusterOptions:
     fake_node: bool = False
     listen: bool = False
     node_name: str = "node-1"
-    scheduler_config: "scheduler_settings.SchedulerConfig | None" = field(default=None, kw_only=True)
+    scheduler_config: "scheduler_settings.SchedulerConfig | None" = field(default=None, kw_only=True)  # noqa: UP037 - unquoted, it loads the module
     admission_rules: Sequence[Factory[Any, AdmissionRule]] = field(default=(), kw_only=True)
     """Additional admission plug-ins to run besides the installed ones."""
     admission_settings: Mapping[str, JSONObject] = field(default_factory=dict, kw_only=True)
@@ -143,7 +143,7 @@ class Cluster:
         clock: Clock | None = None,
         directory: Path | None = None,
         _blueprint: Callable[[], Blueprint] | None = None,
-        _programs: "Sequence[LocalProgram]" = (),
+        _programs: Sequence[LocalProgram] = (),
         _before_serving: Callable[[ApiServer], None] | None = None,
     ) -> None:
         """``directory`` is an existing folder to use in place of a temporary one. The caller removes it."""

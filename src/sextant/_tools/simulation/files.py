@@ -1,18 +1,15 @@
 """Reading the simulation's versioned YAML files."""
 
 from pathlib import Path
-from typing import TypeVar
 
 from sextant._shared.foundation.config import ConfigError, read_mapping
 from sextant._systems.kubernetes.apiserver.configfiles import ConfigFile, read_section
-
-File = TypeVar("File", bound=ConfigFile)
 
 GROUP = "simulation.sextant.dev"
 API_VERSION = f"{GROUP}/v1"
 
 
-def read_file(path: Path | str, kind: str, shape: type[File]) -> File:
+def read_file[File: ConfigFile](path: Path | str, kind: str, shape: type[File]) -> File:
     """Decode a file of this ``kind``. Another version, an unknown key or an invalid value raises ConfigError."""
     document = read_mapping(Path(path))
     for key, expected in (("apiVersion", API_VERSION), ("kind", kind)):

@@ -125,7 +125,7 @@ class NodePool:
         found = {name: pod for kubelet in self._kubelets.values() for name, pod in kubelet.runtime.presumed.items()}
         return sorted(f"container {name} of pod {pod}" for name, pod in found.items())
 
-    def usage(self) -> "usage_module.SimulatedUsage":
+    def usage(self) -> usage_module.SimulatedUsage:
         return usage_module.SimulatedUsage(self._informers, self.connected, self._rules, self._admin.clock)
 
     def _kubelet(self, name: str) -> SimulatedKubelet:

@@ -22,7 +22,7 @@ from sextant._tools.simulation.fake_cri import CallError, FakeContainer, FakeRun
 from sextant._tools.simulation.ip_families import in_families
 from sextant._tools.simulation.outcomes import Outcome
 
-Outcomes = Callable[[str, str], Outcome]
+type Outcomes = Callable[[str, str], Outcome]
 """Returns the outcome for a pod UID and a container name, or raises ValueError."""
 
 _NONROOT_UID = 65532

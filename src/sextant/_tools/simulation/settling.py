@@ -8,7 +8,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from sextant._shared.foundation.clock import Clock, SystemClock
 from sextant._shared.foundation.errors import SextantError
@@ -16,8 +16,6 @@ from sextant._shared.kube.client.rest import InitialList
 from sextant._shared.wire.http.messages import ClientResponse, ClientStream, Transport
 from sextant._systems.etcd.embedded import EmbeddedEngine
 from sextant._systems.kubernetes.apiserver.factory import CompleteApiServer
-
-T = TypeVar("T")
 
 SETTLE_SECONDS = 60.0
 
@@ -42,7 +40,7 @@ class TaskMonitor:
         """Held around ``is_quiet``, so that two observers do not keep each other waiting."""
         self.sample: Counter[str] | None = None
 
-    def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> "asyncio.Task[Any]":
+    def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
         counted = _CountedCoroutine(coroutine, self)
         if self.previous is None:
             return asyncio.Task(counted, loop=loop, **options)
@@ -154,7 +152,7 @@ class _MonitoredTransport:
     async def stream(self, method: str, target: str, **options: Any) -> ClientStream:
         return await self._monitored(method, target, self._inner.stream(method, target, **options))
 
-    async def _monitored(self, method: str, target: str, response: Awaitable[T]) -> T:
+    async def _monitored[T](self, method: str, target: str, response: Awaitable[T]) -> T:
         self._requests[response] = f"{method} {target} by {self._user}"
         try:
             return await response

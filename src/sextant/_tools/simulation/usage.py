@@ -12,7 +12,7 @@ from sextant._shared.kube.client.resources import NODES, PODS
 from sextant._systems.kubernetes.controllers.autoscaling.metricsapi import ContainerMetrics, NodeMetrics, PodMetrics
 from sextant._tools.simulation.outcomes import PodRule, outcome_of
 
-_ContainerUsage = dict[str, Mapping[str, int]]
+type _ContainerUsage = dict[str, Mapping[str, int]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats import yamlio
@@ -27,8 +27,7 @@ if TYPE_CHECKING:
     from sextant._tools.testkit.operator import RunningOperator
 
 _log = logging.getLogger("sextant.testing")
-Result = TypeVar("Result")
-Manifest = JSONObject | Path | str
+type Manifest = JSONObject | Path | str
 
 
 class BackgroundCluster:
@@ -99,7 +98,7 @@ class BackgroundCluster:
         """Return the cluster's Unix time."""
         return self._cluster.clock.now()
 
-    def start(self, operator: "Operator", *, rbac: bool = False, strict: bool = True) -> "RunningOperator":
+    def start(self, operator: Operator, *, rbac: bool = False, strict: bool = True) -> RunningOperator:
         """Install an operator's CRDs and run it until the cluster ends. Returns a handle to it once it is idle.
 
         With ``rbac``, it reconciles with the rights that its manifests grant, not with the administrator's.
@@ -120,7 +119,7 @@ class BackgroundCluster:
         running.start()
         return running
 
-    def _run(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def _run[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         return asyncio.run_coroutine_threadsafe(work, self._loop.result()).result()
 
     async def _serve(self, stop: Future[None]) -> None:

@@ -27,7 +27,7 @@ class SessionOptions:
     cert_manager: bool = False
     ip_families: Sequence[str] = ()
     kubernetes_version: str = ""
-    local: "Sequence[LocalProgram]" = ()
+    local: Sequence[LocalProgram] = ()
     containers: bool = False
     """Whether the session is one of ``sextant test --containers``, which first loads the archives ``images``."""
     images: Sequence[Path] = ()

@@ -35,7 +35,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator["BackgroundCluster"]:
+def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[BackgroundCluster]:
     """A fixture with a fresh Kubernetes control plane. KUBECONFIG points to it during the test."""
     markers = list(request.node.iter_markers("cluster"))[::-1]
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}

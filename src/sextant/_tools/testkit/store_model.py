@@ -29,7 +29,7 @@ from sextant._systems.etcd.engine import (
 
 EMPTY_REVISION = 1
 
-Response = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
+type Response = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
 
 _ABSENT = KeyValue(b"", b"", 0, 0, 0, 0)
 _COMPARED: dict[CompareTarget, Callable[[KeyValue], Any]] = {

@@ -7,7 +7,7 @@ linearizability. The store's test fixtures record when ``SEXTANT_VERIFY`` is "al
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from itertools import count
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from sextant._systems.etcd.engine import (
     CompactedError,
@@ -37,9 +37,6 @@ from sextant._tools.testkit.store_model import Model, mutates
 from sextant._tools.testkit.watch_validation import Committed, Seen, validate_all
 
 EVERYTHING = b"\0"
-
-A = TypeVar("A", RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest)
-B = TypeVar("B", RangeResponse, PutResponse, DeleteRangeResponse, TxnResponse)
 
 
 def is_verifying() -> bool:
@@ -83,7 +80,7 @@ class RecordingEngine:
     async def txn(self, request: TxnRequest) -> TxnResponse:
         return await self._record(request, self._engine.txn)
 
-    async def watch(self, request: WatchRequest) -> "RecordedWatch":
+    async def watch(self, request: WatchRequest) -> RecordedWatch:
         seen = Seen(request, self.newest)
         watch = await self._engine.watch(request)
         seen.opened_before = (await self._engine.status()).revision
@@ -112,7 +109,10 @@ class RecordingEngine:
     async def status(self) -> EngineStatus:
         return await self._engine.status()
 
-    async def _record(self, request: A, perform: Callable[[A], Awaitable[B]]) -> B:
+    async def _record[
+        A: (RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest),
+        B: (RangeResponse, PutResponse, DeleteRangeResponse, TxnResponse),
+    ](self, request: A, perform: Callable[[A], Awaitable[B]]) -> B:
         call = Call(request, next(self._ticks))
         self.calls.append(call)
         try:

@@ -10,7 +10,7 @@
 
 import logging
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from opentelemetry.proto.trace.v1 import trace_pb2
 
@@ -19,8 +19,6 @@ from sextant._shared.foundation.config import ConfigError
 from sextant._systems.collector.component import ComponentID, Level, Payload, Settings, Signal
 from sextant._systems.collector.meter import Instruments
 from sextant._systems.collector.pdata.items import Item
-
-E = TypeVar("E")
 
 
 class Sink:
@@ -48,7 +46,7 @@ class GivenExtensions:
     def __init__(self, extensions: Mapping[str, Any] | None = None) -> None:
         self._extensions = dict(extensions or {})
 
-    def get(self, id_: str, kind: type[E]) -> E:
+    def get[E](self, id_: str, kind: type[E]) -> E:
         found = self._extensions.get(id_)
         if not isinstance(found, kind):
             raise ConfigError(f"extension {id_!r} is not a {kind.__name__}")

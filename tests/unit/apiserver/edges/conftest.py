@@ -37,7 +37,7 @@ class Api:
         identity = TLSIdentity(user, groups) if user else None
         self.transport = InProcessTransport(server.handler, Peer("in-process", identity=identity))
 
-    def as_user(self, user: str, *groups: str) -> "Api":
+    def as_user(self, user: str, *groups: str) -> Api:
         return Api(self.server, user, groups)
 
     async def request(self, method: str, path: str, body: Any = None, **headers: str) -> Answer:

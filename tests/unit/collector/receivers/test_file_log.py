@@ -37,7 +37,7 @@ class FolderStorage:
         return found
 
 
-BENCHES: list["Bench"] = []
+BENCHES: list[Bench] = []
 
 
 @pytest.fixture(autouse=True)

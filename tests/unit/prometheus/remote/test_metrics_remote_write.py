@@ -50,7 +50,7 @@ class Store(MemoryStorage):
         self.samples += samples
         return refused
 
-    def target(self, labels: Labels) -> "Store":
+    def target(self, labels: Labels) -> Store:
         return self
 
     def write(self, batch: Batch) -> int:

@@ -4,7 +4,7 @@ import asyncio
 import base64
 import logging
 from concurrent.futures import ThreadPoolExecutor
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -18,7 +18,6 @@ from sextant._shared.wasm.guest import Limits, Module
 
 THREADS = 2
 OUTPUT_BYTES = 8 << 20
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.policies")
 
@@ -91,7 +90,7 @@ class Evaluator:
             return bytes(ProgramGuest(self.module, self._limits, self._host_call, operation, payload).output)
         raise WasmError("the module is no policy: it exports neither __guest_call nor _start")
 
-    async def _ask(self, operation: str, question: object, answer: type[T]) -> T:
+    async def _ask[T](self, operation: str, question: object, answer: type[T]) -> T:
         def ask() -> T:
             return msgspec.json.decode(self._invoke(operation, msgspec.json.encode(question)), type=answer)
 

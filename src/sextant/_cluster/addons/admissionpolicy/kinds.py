@@ -67,7 +67,7 @@ class ClusterAdmissionPolicy(CustomResource[ClusterSpec, Status]):
     """A policy that applies to requests in the whole cluster."""
 
 
-Policy = AdmissionPolicy | ClusterAdmissionPolicy
+type Policy = AdmissionPolicy | ClusterAdmissionPolicy
 
 
 def unique_name(policy: Policy) -> str:

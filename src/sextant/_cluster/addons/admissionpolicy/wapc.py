@@ -11,7 +11,7 @@ from sextant._shared.wasm.errors import WasmError
 from sextant._shared.wasm.guest import Guest, HostFunctions, Limits, Module
 from sextant._shared.wasm.memory import Memory
 
-HostCall = Callable[[str, bytes], bytes]
+type HostCall = Callable[[str, bytes], bytes]
 """The handler of a policy's calls to the host.
 
 It takes ``BINDING/NAMESPACE/OPERATION`` and a payload. A ``SextantError`` that it raises is returned to the policy as

@@ -5,13 +5,11 @@ import contextlib
 import itertools
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sextant._cluster.addons.inference.catalogue import Catalogue, Prediction, Version
 from sextant._cluster.addons.inference.errors import DroppedError
 from sextant._cluster.addons.inference.tensors import Tensor
-
-T = TypeVar("T")
 
 
 class Frame(NamedTuple):
@@ -21,7 +19,7 @@ class Frame(NamedTuple):
     inputs: dict[str, Tensor]
 
 
-class FramePipeline(ABC, Generic[T]):
+class FramePipeline[T](ABC):
     """A bounded queue whose frames are processed concurrently. Their results are delivered in order."""
 
     def __init__(

@@ -29,7 +29,7 @@ class Stamp(NamedTuple):
     changed_ns: int
 
 
-Stamps = frozenset[Stamp]
+type Stamps = frozenset[Stamp]
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, chain, pairwise
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -18,11 +18,9 @@ from sextant._cluster.addons.inference.model import Model
 from sextant._cluster.addons.inference.modelconfig import Scheduling
 from sextant._cluster.addons.inference.tensors import Tensor
 
-T = TypeVar("T")
-
 
 @dataclass(slots=True, eq=False)
-class Request(Generic[T]):
+class Request[T]:
     """A queued request. Those with equal ``shapes`` can share a batch; ``reply`` belongs to the caller."""
 
     inputs: Mapping[str, Tensor]
@@ -35,14 +33,14 @@ class Request(Generic[T]):
     reply: T
 
 
-class Decision(NamedTuple, Generic[T]):
+class Decision[T](NamedTuple):
     """What a free instance does: run ``batch``, or if that is empty ask again at ``retry_at``."""
 
     batch: list[Request[T]]
     retry_at: float = math.inf
 
 
-class ModelQueue(Generic[T]):
+class ModelQueue[T]:
     """The waiting requests of one model version. The oldest of the highest priority is in every batch."""
 
     def __init__(self, scheduling: Scheduling) -> None:
@@ -102,7 +100,7 @@ class ModelQueue(Generic[T]):
         return batch, False
 
 
-def execute(model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor] | InferenceError]:
+def execute[T](model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor] | InferenceError]:
     """Run a batch, and return each request's outputs or error. One request's bad input does not fail the others."""
     if len(batch) > 1 and not model.keeps_rows:
         return [execute(model, [request])[0] for request in batch]
@@ -112,7 +110,7 @@ def execute(model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor]
         return [error] if len(batch) == 1 else [execute(model, [request])[0] for request in batch]
 
 
-def _combined(model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor]]:
+def _combined[T](model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor]]:
     inputs = {name: np.concatenate([request.inputs[name] for request in batch]) for name in batch[0].inputs}
     wanted = [request.outputs or list(model.outputs) for request in batch]
     results = model.run(inputs, list(chain(*wanted)))

@@ -34,7 +34,7 @@ class TensorType(NamedTuple):
     shape: tuple[int, ...]
 
     @classmethod
-    def of(cls, name: str, tensor: Tensor) -> "TensorType":
+    def of(cls, name: str, tensor: Tensor) -> TensorType:
         return cls(name, DATATYPES.get(tensor.dtype, str(tensor.dtype)), tensor.shape)
 
     def refusal(self, cause: str) -> InferenceError:

@@ -18,7 +18,7 @@ MAX_PENDING_BYTES = 1 << 30
 MAX_THREADS = 1024
 """The limit for all models together. Threads are started on demand."""
 
-_Reply = asyncio.Future[dict[str, Tensor]]
+type _Reply = asyncio.Future[dict[str, Tensor]]
 
 
 @dataclass(slots=True)
@@ -128,7 +128,7 @@ class WorkerPool:
         lane: _Lane,
         batch: list[Request[_Reply]],
         started: float,
-        done: "asyncio.Future[list[dict[str, Tensor] | InferenceError]]",
+        done: asyncio.Future[list[dict[str, Tensor] | InferenceError]],
     ) -> None:
         lane.running -= 1
         self._dispatch(lane)

@@ -11,7 +11,7 @@ import os
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote, urljoin, urlsplit
 from xml.etree import ElementTree as ET
 
@@ -25,8 +25,6 @@ from sextant._shared.wire.http.proxies import environment_proxy
 from sextant._shared.wire.limits import ClientLimits
 from sextant._shared.wire.tls import ClientTLS
 from sextant._shared.wire.trust import names_roots, pem_bundle, system_roots, trust_system_roots
-
-T = TypeVar("T")
 
 NPM_REGISTRY = "https://registry.npmjs.org"
 MAVEN_CENTRAL = "https://repo.maven.apache.org/maven2"
@@ -152,7 +150,7 @@ async def _fetch_all(downloads: Sequence[_Download]) -> list[bytes]:
         await session.close()
 
 
-async def _gather(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+async def _gather[T](coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run coroutines at the same time. The first failure ends the others, and is raised."""
     try:
         async with asyncio.TaskGroup() as group:

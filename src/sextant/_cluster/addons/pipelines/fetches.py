@@ -6,7 +6,7 @@ Upstream counterpart: Tekton's ResolutionRequests. Here they are kept in memory,
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._cluster.addons.pipelines.model.runs import RunError
 from sextant._shared.foundation.clock import Clock, timeout
@@ -17,8 +17,6 @@ from sextant._shared.kube.apimachinery.meta import key_of
 MAX_FETCHES, MAX_FETCHES_PER_SERVER = 16, 4
 TIMEOUT_SECONDS = 300.0
 """The time limit of a fetch, including its wait for a turn."""
-
-T = TypeVar("T")
 
 
 class InProgressError(Exception):
@@ -48,7 +46,7 @@ class Fetches:
                 self._group = None
                 self._tasks.clear()
 
-    async def result(self, owner: JSONObject, server: str, name: str, fetch: Callable[[], Awaitable[T]]) -> T:
+    async def result[T](self, owner: JSONObject, server: str, name: str, fetch: Callable[[], Awaitable[T]]) -> T:
         """Return or raise the outcome of ``owner``'s fetch ``name`` from ``server``, which the first call starts.
 
         Raises:
@@ -83,7 +81,7 @@ class Fetches:
         except TimeoutError:
             raise RunError(f"{server} has not answered in time") from None
 
-    async def _outcome(self, server: str, fetch: Callable[[], Awaitable[T]]) -> T | Exception:
+    async def _outcome[T](self, server: str, fetch: Callable[[], Awaitable[T]]) -> T | Exception:
         try:
             async with self.turn(server):
                 return await fetch()

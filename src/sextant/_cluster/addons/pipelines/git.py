@@ -14,7 +14,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
 from sextant._shared.foundation.errors import SextantError, one_sentence
@@ -45,8 +44,6 @@ _URL = re.compile(rf"(https?|git)://({_HOST})(:[0-9]{{1,5}})?/[^\s?#\0]*")
 _REVISION = re.compile(r"\w[^\s:*?\[\\^~\0]*")
 _PINS_ADDRESSES = (2, 37)
 """The first version of git that has ``http.curloptResolve``."""
-
-T = TypeVar("T")
 
 
 class GitError(SextantError):
@@ -81,7 +78,7 @@ class GitRemote:
             raise GitError(f"{revision!r:.200} is not a branch, a tag or a commit, or {path!r:.200} is not a path")
         return await self._following_redirects(partial(GitRemote._read, revision=revision, path=path, limit=max_bytes))
 
-    async def _following_redirects(self, operation: Callable[["GitRemote"], Awaitable[T]]) -> T:
+    async def _following_redirects[T](self, operation: Callable[[GitRemote], Awaitable[T]]) -> T:
         remote = self
         for _ in range(MAX_REDIRECTS + 1):
             try:
@@ -92,7 +89,7 @@ class GitRemote:
             remote = await GitRemote._redirected(remote)
         raise GitError(f"{self.url}: more than {MAX_REDIRECTS} redirects")
 
-    async def _redirected(self) -> "GitRemote":
+    async def _redirected(self) -> GitRemote:
         """Return the repository that this one redirects to, which git does not tell. The login stays on its server."""
         own, origin = parse_url(self.url), Origin.parse(self.url)
         target = quote(own.path.rstrip("/"), string.punctuation) + _DISCOVERY

@@ -4,7 +4,7 @@ The tag ``F`` ends a line of the container's output. ``P`` marks a part of one: 
 last output of a container may lack its line feed.
 """
 
-Entry = list[bytes]
+type Entry = list[bytes]
 """Time, stream, tag and text. A named tuple would take longer to make than the parsing does."""
 
 FULL, PARTIAL = b"F", b"P"

@@ -27,9 +27,9 @@ LOG_WINDOW_SECONDS: Final = 300.0
 ERRORS_PER_WINDOW: Final = 5
 """Within that time, a task logs at most this many different errors."""
 
-Seconds = float | Callable[[], float]
+type Seconds = float | Callable[[], float]
 """The length of a pause, or a function that is asked for it before each pause and must not raise."""
-ErrorTypes = type[Exception] | tuple[type[Exception], ...]
+type ErrorTypes = type[Exception] | tuple[type[Exception], ...]
 
 
 def every(
@@ -46,7 +46,7 @@ def every(
     foreseen: ErrorTypes = (),
     complaint: str = "",
     level: int = logging.WARNING,
-) -> "Rounds":
+) -> Rounds:
     """Return the rounds of a periodic task, for ``async for``. The body of the loop belongs in ``with attempt:``.
 
     Args:
@@ -94,7 +94,7 @@ class _FailurePolicy:
 class Rounds:
     """An endless asynchronous iterator, each step of which waits until the next round is due."""
 
-    def __init__(self, schedule: _Schedule, clock: Clock, attempt: "Attempt") -> None:
+    def __init__(self, schedule: _Schedule, clock: Clock, attempt: Attempt) -> None:
         self._schedule = schedule
         self._clock = clock
         self._attempt = attempt
@@ -104,7 +104,7 @@ class Rounds:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> "Attempt":
+    async def __anext__(self) -> Attempt:
         schedule = self._schedule
         if not self._is_first or schedule.first_after != 0:
             await self._wait(self._next_pause())

@@ -4,13 +4,11 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.concurrency.backoff import Backoff
 from sextant._shared.foundation.errors import SextantError, one_sentence
-
-_Result = TypeVar("_Result")
 
 
 class RestartsExhaustedError(SextantError):
@@ -89,7 +87,7 @@ class TaskSet:
     def spawn(self, coro: Coroutine[Any, Any, None], *, name: str) -> None:
         self.create(coro, name=name)
 
-    def create(self, coro: Coroutine[Any, Any, _Result], *, name: str) -> asyncio.Task[_Result]:
+    def create[Result](self, coro: Coroutine[Any, Any, Result], *, name: str) -> asyncio.Task[Result]:
         """Spawn a task and return it, so that the caller can await or cancel it individually."""
         task = asyncio.get_running_loop().create_task(coro, name=name)
         self._tasks.add(task)

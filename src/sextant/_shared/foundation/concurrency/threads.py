@@ -4,14 +4,11 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-_T = TypeVar("_T")
 
 
-def in_daemon_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
+def in_daemon_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Run ``work`` in a thread of its own, which delays no other work and does not keep the process from exiting."""
-    outcome: Future[_T] = Future()
+    outcome: Future[T] = Future()
     outcome.set_running_or_notify_cancel()
 
     def run() -> None:

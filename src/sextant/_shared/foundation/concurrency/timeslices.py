@@ -30,12 +30,10 @@ from functools import cached_property
 from itertools import chain, islice
 from queue import SimpleQueue
 from time import perf_counter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from sextant._shared.foundation.clock import Clock
-
-_T = TypeVar("_T")
 
 SLICE_SECONDS: Final = 0.001
 LONG_SLICE_SECONDS: Final = 0.005
@@ -144,29 +142,29 @@ def checkpoint() -> None:
             interrupt()
 
 
-def with_checkpoints(items: Iterable[_T], every: int = 1) -> Iterable[_T]:
+def with_checkpoints[T](items: Iterable[T], every: int = 1) -> Iterable[T]:
     """Iterate with a checkpoint after ``every`` so many items. Outside ``run_in_slices``, an item costs no more."""
     if _THREAD.job is None:
         return items
     return _singly(items) if every == 1 else chain.from_iterable(_in_batches(iter(items), every))
 
 
-def _singly(items: Iterable[_T]) -> Iterator[_T]:
+def _singly[T](items: Iterable[T]) -> Iterator[T]:
     for item in items:
         yield item
         checkpoint()
 
 
-def _in_batches(items: Iterator[_T], size: int) -> Iterator[Iterable[_T]]:
+def _in_batches[T](items: Iterator[T], size: int) -> Iterator[Iterable[T]]:
     for first in items:
         yield (first,)
         yield islice(items, size - 1)
         checkpoint()
 
 
-def sorted_with_checkpoints(
-    items: list[_T], key: Callable[[_T], Any], *, reverse: bool = False, limit: int | None = None
-) -> list[_T]:
+def sorted_with_checkpoints[T](
+    items: list[T], key: Callable[[T], Any], *, reverse: bool = False, limit: int | None = None
+) -> list[T]:
     """Return ``sorted(...)[:limit]``. Within ``run_in_slices``, a long list is sorted in runs, which are merged."""
     if len(items) <= _SORTED_AT_ONCE or _THREAD.job is None:
         return sorted(items, key=key, reverse=reverse)[:limit]
@@ -176,13 +174,13 @@ def sorted_with_checkpoints(
     return list(with_checkpoints(islice(merged, limit), CHEAP_ITEMS))
 
 
-async def run_in_slices(
-    function: Callable[[], _T],
+async def run_in_slices[T](
+    function: Callable[[], T],
     *,
     is_repeatable: bool = False,
     seconds: float = SLICE_SECONDS,
     clock: Clock | None = None,
-) -> _T:
+) -> T:
     """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
 
     A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed,
@@ -227,7 +225,7 @@ def _abandon() -> None:
     raise _Abandoned
 
 
-async def _run_suspendable(function: Callable[[], _T], piece: TimeSlice) -> _T:
+async def _run_suspendable[T](function: Callable[[], T], piece: TimeSlice) -> T:
     has_more: SimpleQueue[bool] = SimpleQueue()
     may_go_on: SimpleQueue[bool] = SimpleQueue()
     loop = asyncio.get_running_loop()
@@ -240,7 +238,7 @@ async def _run_suspendable(function: Callable[[], _T], piece: TimeSlice) -> _T:
             _THREAD.job = None  # its clean-up may pass further checkpoints
             _abandon()
 
-    def run() -> _T:
+    def run() -> T:
         _THREAD.job = (piece, suspend)
         asyncio._set_running_loop(loop)  # noqa: SLF001 - the function may expect its loop
         try:

@@ -19,7 +19,7 @@ MEMORY_DIRECTORY = "/dev/shm"  # noqa: S108 - only for a private directory with 
 _ROOM_BYTES, _ROOM_INODES = 4 << 20, 64
 
 
-def scratch_directory(prefix: str) -> "tempfile.TemporaryDirectory[str]":
+def scratch_directory(prefix: str) -> tempfile.TemporaryDirectory[str]:
     """Create a private directory in the temporary directory or, if that is nearly full or read-only, in memory."""
     if sys.platform == "win32":
         directory = tempfile.TemporaryDirectory(prefix=prefix)
@@ -34,7 +34,7 @@ def scratch_directory(prefix: str) -> "tempfile.TemporaryDirectory[str]":
     return tempfile.TemporaryDirectory(prefix=prefix)  # what is left may do; otherwise its error names the cause
 
 
-def memory_directory(prefix: str) -> "tempfile.TemporaryDirectory[str]":
+def memory_directory(prefix: str) -> tempfile.TemporaryDirectory[str]:
     """Like ``scratch_directory``, but in memory if possible, so that frequent work does not touch the disk."""
     with contextlib.suppress(OSError):
         if _has_room(MEMORY_DIRECTORY):

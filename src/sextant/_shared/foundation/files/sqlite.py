@@ -6,12 +6,10 @@ import threading
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.files.atomic import make_dir
-
-T = TypeVar("T")
 
 _PRAGMAS: Final = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 4194304;"
 
@@ -34,7 +32,7 @@ class VersionedDatabase:
         self._lock = threading.Lock()
         self._connection: sqlite3.Connection | None = None
 
-    def transact(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    def transact[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Run ``work`` in one transaction. A damaged database is set aside, and an empty one takes its place."""
 
         def attempt() -> T:
@@ -50,7 +48,7 @@ class VersionedDatabase:
         with self._lock:
             self._disconnect()
 
-    def _recovering(self, attempt: Callable[[], T], set_aside: Callable[[Exception], None]) -> T:
+    def _recovering[T](self, attempt: Callable[[], T], set_aside: Callable[[Exception], None]) -> T:
         try:
             try:
                 return attempt()

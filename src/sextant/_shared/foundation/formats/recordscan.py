@@ -1,12 +1,9 @@
 """Recovery scan of a checksummed log segment: finds the intact records before, between and after damaged bytes."""
 
 from collections.abc import Callable, Iterator
-from typing import TypeVar
-
-R = TypeVar("R")
 
 
-def intact_records(
+def intact_records[R](
     data: bytes,
     start: int,
     mark: bytes,

@@ -18,7 +18,7 @@ from sextant._shared.foundation.formats.regex_linear import translate
 MAX_PROGRAM_BYTES: Final = 8 << 20
 _ANYWHERE: Final = _re2.RE2.Anchor.UNANCHORED
 _WHOLE: Final = _re2.RE2.Anchor.ANCHOR_BOTH
-_Spans = list[tuple[int, int]]
+type _Spans = list[tuple[int, int]]
 """The byte offsets of a match and of its groups; -1 for those that did not match."""
 
 
@@ -53,7 +53,7 @@ class _Program:
         self._search_limit = 0
         self._without_groups: _Program | None = None
 
-    def without_groups(self) -> "_Program":
+    def without_groups(self) -> _Program:
         """Return a program with the same matches. RE2 takes several times as long to find their groups too."""
         if not self.group_count:
             return self

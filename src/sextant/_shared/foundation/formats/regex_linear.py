@@ -101,14 +101,14 @@ class _Assertion:
 @dataclass(frozen=True, slots=True)
 class _Group:
     opening: str
-    branches: "list[list[_Node]]"
+    branches: list[list[_Node]]
 
     @property
     def text(self) -> str:
         return self.opening + "|".join("".join([node.text for node in branch]) for branch in self.branches) + ")"
 
 
-_Node = _Run | _Assertion | _Group
+type _Node = _Run | _Assertion | _Group
 
 
 def _can_be_empty(node: _Node) -> bool:

@@ -77,7 +77,7 @@ def decode(data: bytes, errors: str = "strict") -> str:
     return data.decode(json.detect_encoding(data), errors)
 
 
-def _documents(text: str | bytes, builder: "_Builder", checkpoint: Callable[[], None] | None = None) -> list[Any]:
+def _documents(text: str | bytes, builder: _Builder, checkpoint: Callable[[], None] | None = None) -> list[Any]:
     try:
         for event in yaml.parse(text, Loader=yaml.CSafeLoader):
             builder.feed(event)

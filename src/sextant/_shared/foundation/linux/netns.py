@@ -5,12 +5,10 @@ import socket
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from sextant._shared.foundation.linux.cadvisor import links_of_process, parse_links
 from sextant._shared.foundation.syscalls import CLONE_NEWNET, setns
 
-T = TypeVar("T")
 PORT_FORWARD_TTL = 213
 """Marks the connections that port-forward opens inside a pod, which are not the pod's own calls."""
 
@@ -31,7 +29,7 @@ def link_counters(netns: Path, pids: Iterable[int] = ()) -> dict[str, list[int]]
     return parse_links(run_inside(netns, Path("/proc/thread-self/net/dev").read_text))
 
 
-def run_inside(netns: Path, work: Callable[[], T]) -> T:
+def run_inside[T](netns: Path, work: Callable[[], T]) -> T:
     """Run ``work`` in the network namespace ``netns``, on a short-lived thread: without root there is no way back."""
 
     def enter() -> T:

@@ -34,7 +34,7 @@ _LOCK_POLL_SECONDS = 0.05
 _SILENT_POLLS = 20
 _LAYERS, _IMAGES, _LOCKS = "layers", "images", "locks"
 
-FindBuildKit = Callable[[bool], Awaitable[BuildKit | str]]
+type FindBuildKit = Callable[[bool], Awaitable[BuildKit | str]]
 """Returns the engine's BuildKit, or why there is none. The argument says that no other builder will do."""
 
 
@@ -73,13 +73,13 @@ class BuildCache:
     def content(self) -> ContentStore:
         return _SharedContent(self.root / "content")
 
-    def reporting_to(self, progress: Progress) -> "BuildCache":
+    def reporting_to(self, progress: Progress) -> BuildCache:
         """Return this cache with another receiver of progress lines, for one of several builds."""
         view = copy.copy(self)
         view.progress = progress
         return view
 
-    def with_options(self, builder_options: Sequence[str]) -> "BuildCache":
+    def with_options(self, builder_options: Sequence[str]) -> BuildCache:
         """Return this cache for one build that has options of its own."""
         view = copy.copy(self)
         view.builder_options = builder_options

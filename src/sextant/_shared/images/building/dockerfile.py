@@ -99,7 +99,7 @@ class Scope:
     """Whether its stage stays root, and so do those that share layers with it."""
     shell: tuple[str, ...] = ()
     """The last ``SHELL``, if there was one."""
-    earlier: tuple[tuple[Instruction, "Scope"], ...] = field(default=(), repr=False, compare=False)
+    earlier: tuple[tuple[Instruction, Scope], ...] = field(default=(), repr=False, compare=False)
     """The instructions that have run on top of ``image``."""
 
     def has_made(self, path: str, context: Path, image_workdir: str) -> bool:
@@ -293,7 +293,7 @@ class Dockerfile:
         parents = filter(None, (self._stage(stage.base, stage) for stage in self.needed_stages()))
         return [step.arguments for parent in parents for step in parent.instructions if step.keyword == "ONBUILD"]
 
-    def with_triggers(self, triggers: Mapping[str, Sequence[str]]) -> "Dockerfile":
+    def with_triggers(self, triggers: Mapping[str, Sequence[str]]) -> Dockerfile:
         """Return a copy whose stages begin with the ``ONBUILD`` instructions of their base images, given by name.
 
         If variables or a network are involved, those of the Dockerfile's own stages are moved to where they run, too.
@@ -361,7 +361,7 @@ class Dockerfile:
                         return source
         return ""
 
-    def copy(self) -> "Dockerfile":
+    def copy(self) -> Dockerfile:
         """Return a copy whose stages can be given other instructions."""
         result = copy.copy(self)
         result.stages = [replace(stage) for stage in self.stages]
@@ -372,7 +372,7 @@ class Dockerfile:
         self,
         rewrite: Callable[[Instruction, Scope], Instruction | list[Instruction] | None],
         environments: Mapping[str, Mapping[str, str]],
-    ) -> "Dockerfile":
+    ) -> Dockerfile:
         """Return a copy in which ``rewrite`` has replaced or dropped each instruction that the target needs.
 
         ``environments`` has the variables of each base image, by its name.

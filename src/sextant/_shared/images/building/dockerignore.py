@@ -39,7 +39,7 @@ class DockerIgnore:
                 ) from error
 
     @classmethod
-    def load(cls, context: Path, file: Path | None = None) -> "DockerIgnore":
+    def load(cls, context: Path, file: Path | None = None) -> DockerIgnore:
         """Read ``file``, by default the build context's ``.dockerignore``. If there is none, nothing is excluded."""
         file = file or context / FILE_NAME
         return cls(context, read_lines(file) if _is_there(file) else ())

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from sextant._shared.images.building.dockerfile import Dockerfile, Instruction, Scope, paths_of
 from sextant._shared.images.building.variables import expand
 
-Version = tuple[int, ...]
+type Version = tuple[int, ...]
 
 USE_BUILDKIT = "build with BuildKit, which a running cluster has if 'sextant doctor' says so"
 """The remedy for whatever buildah cannot do."""

@@ -41,7 +41,7 @@ class Entry:
         return self.opener(self.content) if self.opener else self.content.open("rb")
 
     @classmethod
-    def of(cls, file: Path, owner: int = 0) -> "Entry":
+    def of(cls, file: Path, owner: int = 0) -> Entry:
         if not file.is_file():
             raise InvalidArgumentError(f"{file} is not a file or a directory")
         return cls(file, 0o755 if file.stat().st_mode & 0o100 else 0o644, owner=owner)

@@ -28,7 +28,7 @@ _CHUNK = 1 << 16
 _READY = "ready"
 
 
-def _start_slirp(program: str, namespace: str) -> "subprocess.Popen[bytes]":
+def _start_slirp(program: str, namespace: str) -> subprocess.Popen[bytes]:
     """Start slirp4netns, which ends with this process, and wait until it has configured the namespace."""
     if not program:
         raise OSError("slirp4netns is not installed")

@@ -13,7 +13,7 @@ from sextant._shared.foundation.formats.lines import LineSplitter
 from sextant._shared.foundation.terminal import without_sequences
 from sextant._shared.images.errors import InternalError
 
-Progress = Callable[[str], None]
+type Progress = Callable[[str], None]
 """A callback that receives progress lines for the user."""
 
 _KEPT_LINES = 20

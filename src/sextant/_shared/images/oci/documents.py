@@ -1,17 +1,14 @@
 """Validating decoders for untrusted JSON and base64, with errors that name the offending field."""
 
 import base64
-from typing import TypeVar
 
 import msgspec
 
 from sextant._shared.foundation.formats.encodings import EncodingError, decode_text
 from sextant._shared.images.errors import ImageError
 
-T = TypeVar("T")
 
-
-def decode(data: bytes, shape: type[T], place: str) -> T:
+def decode[T](data: bytes, shape: type[T], place: str) -> T:
     """Parse JSON as ``shape``. ``place`` names it in the ``ImageError`` for invalid data."""
     try:
         return msgspec.json.decode(decode_text(data, place), type=shape)

@@ -43,7 +43,7 @@ class Descriptor:
     artifact_type: str = ""
 
     @classmethod
-    def of(cls, media_type: str, data: bytes, annotations: dict[str, str] | None = None) -> "Descriptor":
+    def of(cls, media_type: str, data: bytes, annotations: dict[str, str] | None = None) -> Descriptor:
         return cls(media_type, digest_of(data), len(data), annotations=annotations or {})
 
     def to_json(self) -> dict[str, Any]:

@@ -41,7 +41,7 @@ class Reference:
             text += f":{self.tag}"
         return f"{text}@{self.digest}" if self.digest else text
 
-    def with_digest(self, digest: str) -> "Reference":
+    def with_digest(self, digest: str) -> Reference:
         return replace(self, tag="", digest=digest)
 
 

@@ -173,7 +173,7 @@ class Policy:
     spec: Spec
 
     @classmethod
-    def trusting(cls, authority: Authority, name: str = "given") -> "Policy":
+    def trusting(cls, authority: Authority, name: str = "given") -> Policy:
         """Return a policy that applies ``authority`` to every image."""
         return cls(name, Spec((Pattern("**"),), (authority,)))
 

@@ -53,7 +53,7 @@ class Storage:
     def __exit__(self, *_: object) -> None:
         self._lock.release()
 
-    def repository(self, name: str) -> "StoredRepository":
+    def repository(self, name: str) -> StoredRepository:
         if not is_path(name):
             raise ProtocolError(400, "NAME_INVALID", f"invalid repository name {name!r}")
         return StoredRepository(name, self._repositories / name.replace("/", "+"), self.content)
@@ -77,7 +77,7 @@ class Storage:
             self.delete_blobs(garbage)
         return len(garbage), size
 
-    def unused_blobs(self, doomed: "Mapping[StoredRepository, Collection[str]] | None" = None) -> set[str]:
+    def unused_blobs(self, doomed: Mapping[StoredRepository, Collection[str]] | None = None) -> set[str]:
         """Return the blobs that no manifest references.
 
         ``doomed`` lists, per repository, manifests to treat as already deleted.

@@ -53,7 +53,7 @@ class Credentials:
     """The file, credential helper or Secret that they are from, for messages."""
 
     @classmethod
-    def from_cri(cls, auth: dict[str, Any]) -> "Credentials":
+    def from_cri(cls, auth: dict[str, Any]) -> Credentials:
         username, password = str(auth.get("username") or ""), str(auth.get("password") or "")
         if auth.get("auth"):
             decoded = base64.b64decode(f"{auth['auth']}==").decode(errors="replace").rstrip("\0")  # padding is optional

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 from sextant._shared.images.remote.control_planes import ControlPlanes
 
-ClusterRoute = Callable[[], Awaitable[ControlPlanes]]
+type ClusterRoute = Callable[[], Awaitable[ControlPlanes]]
 ALL_PORTS = range(1 << 16)
 """As ``own_ports``, it puts the control planes before any other registry of this machine."""
 _offered: list[ClusterRoute] = []

@@ -23,7 +23,7 @@ IDLE_SECONDS = 60.0
 MAX_IDLE = 8
 _PIECE_BYTES = 256 << 10
 
-Pairs = Sequence[tuple[str, str]]
+type Pairs = Sequence[tuple[str, str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class RegistryTLS:
 class RegistryReply:
     """A streaming response. ``close`` must be called; the connection is reused if the body was fully read."""
 
-    def __init__(self, owner: "RegistryHttp", origin: Origin, connection: ClientConnection, silence: float) -> None:
+    def __init__(self, owner: RegistryHttp, origin: Origin, connection: ClientConnection, silence: float) -> None:
         self.status = 0
         self.headers = Headers()
         self._owner = owner

@@ -5,7 +5,7 @@ import io
 import logging
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import BinaryIO, Protocol, TypeVar
+from typing import BinaryIO, Protocol
 
 from sextant._shared.images.content import ContentStore
 from sextant._shared.images.errors import CodedError, ImageError, NotFoundError, PermissionDeniedError, UnavailableError
@@ -37,7 +37,6 @@ _NO_REFERRERS_API = frozenset({400, 405, 406})
 """What some registries answer in place of the specified 404."""
 _NEXT_PAGE = re.compile(r'<([^<>]*)>\s*;\s*rel="?next')
 _OCTETS = ("content-type", "application/octet-stream")
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.images.remote")
 
@@ -239,7 +238,7 @@ class Repository:
         url = f"/{self.reference.path}{path}" if path.startswith("/") else path
         return await registry.fetch(method, self.reference, url, list(headers), payload, limit=limit, is_push=is_push)
 
-    async def _first(self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
+    async def _first[T](self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
         """Call ``ask`` with each host that has ``capability`` (pull, resolve or push); return the first success.
 
         If all fail, the last error is raised. Writes go only to the origin registry, the last host.

@@ -45,7 +45,7 @@ _REDIRECTS = 10
 _IDLE_SECONDS = 60.0
 _ACCEPT_MANIFESTS = ("accept", f"{ACCEPT}, */*")
 
-Logins = Callable[[str], Awaitable[Credentials]]
+type Logins = Callable[[str], Awaitable[Credentials]]
 """Returns the credentials for a host. It is called when that host first asks for them."""
 
 

@@ -145,7 +145,7 @@ def _apk(text: str) -> Iterator[Package]:
     )
 
 
-_Readers = dict[str, Callable[[str], Iterator[Package]]]
+type _Readers = dict[str, Callable[[str], Iterator[Package]]]
 _INSTALLED: _Readers = {
     r"[^/]+\.(dist-info/METADATA|egg-info/PKG-INFO)": _python_metadata,
     r"var/lib/dpkg/status(\.d/[^/]+)?": _dpkg,

@@ -30,7 +30,7 @@ from sextant._shared.images.signing.lookup import (
     SIMPLE_SIGNING_TYPE,
 )
 
-Form = Literal["referrers", "tag"]
+type Form = Literal["referrers", "tag"]
 """How a signature is stored: as a Sigstore bundle that refers to the image (cosign 3), or under a tag (cosign 2).
 
 With a tag, it is a layer of ``sha256-….sig`` or ``.att``.

@@ -62,7 +62,7 @@ class Subject(msgspec.Struct, omit_defaults=True):
     name: str = ""
 
     @classmethod
-    def of(cls, image: Reference) -> "Subject":
+    def of(cls, image: Reference) -> Subject:
         return cls({"sha256": image.digest.removeprefix("sha256:")}, image.repository)
 
 

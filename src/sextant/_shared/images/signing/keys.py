@@ -35,7 +35,7 @@ class PublicKey:
     hash_name: str = ""
 
     @classmethod
-    def of(cls, key: object, place: str, hash_name: str = "") -> "PublicKey":
+    def of(cls, key: object, place: str, hash_name: str = "") -> PublicKey:
         if not isinstance(key, _Public):
             raise InvalidArgumentError(f"{place}: the key is none of ECDSA, Ed25519 and RSA")
         return cls(key, hash_name)
@@ -70,7 +70,7 @@ class PrivateKey:
     key: _Private
 
     @classmethod
-    def generate(cls) -> "PrivateKey":
+    def generate(cls) -> PrivateKey:
         return cls(ec.generate_private_key(ec.SECP256R1()))
 
     @property

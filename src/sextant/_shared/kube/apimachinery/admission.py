@@ -3,7 +3,7 @@
 import builtins
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.errors import SextantError
@@ -11,8 +11,6 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.registry import Deps, Factory
 
 KIND = "admission"
-
-Config = TypeVar("Config")
 
 
 class DeniedError(SextantError):
@@ -32,7 +30,7 @@ class Objects(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Review(Generic[Config]):
+class Review[Config]:
     """The admission request passed to a rule. On DELETE, ``object`` is the object being deleted.
 
     A mutating rule modifies ``object`` in place. ``state`` is private to the rule and lives as long as the server.

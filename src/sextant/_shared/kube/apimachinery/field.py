@@ -60,17 +60,17 @@ class Path:
     def __init__(self, *names: str) -> None:
         self._text = ".".join(names)
 
-    def child(self, *names: str) -> "Path":
+    def child(self, *names: str) -> Path:
         # Validation makes a path for every field that it looks at, so this skips __init__.
         path = object.__new__(Path)
         path._text = ".".join((self._text, *names) if self._text else names)
         return path
 
-    def index(self, position: int) -> "Path":
+    def index(self, position: int) -> Path:
         count_step()  # every kind's validation comes here for each item, and to `key` for each entry
         return Path(f"{self._text}[{position}]")
 
-    def key(self, key: str) -> "Path":
+    def key(self, key: str) -> Path:
         count_step()
         return Path(f"{self._text}[{key}]")
 

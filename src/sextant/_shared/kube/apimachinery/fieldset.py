@@ -18,7 +18,7 @@ from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._shared.kube.apimachinery.meta import DEEPEST
 from sextant._shared.kube.apimachinery.steps import count_step, sorted_keys
 
-FieldSet = dict[str, Any]
+type FieldSet = dict[str, Any]
 SELF: Final = "."
 ANY: Final = "*"
 

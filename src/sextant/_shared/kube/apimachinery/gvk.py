@@ -55,7 +55,7 @@ class GroupVersionKind:
     kind: str
 
     @classmethod
-    def of(cls, api_version: str, kind: str) -> "GroupVersionKind":
+    def of(cls, api_version: str, kind: str) -> GroupVersionKind:
         return cls(*parse_api_version(api_version), kind)
 
     @property

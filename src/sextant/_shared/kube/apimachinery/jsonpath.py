@@ -37,7 +37,7 @@ class JSONPathError(ValueError):
 
 
 # A step turns a list of values into another; the flag says whether absent keys are fine.
-Step = Callable[[list[Any], bool], list[Any]]
+type Step = Callable[[list[Any], bool], list[Any]]
 
 
 @dataclass(slots=True)
@@ -45,10 +45,10 @@ class _Range:
     """``{range path}...{end}``: the body is rendered once for every result."""
 
     path: list[Step]
-    body: list["_Piece"] = field(default_factory=list)
+    body: list[_Piece] = field(default_factory=list)
 
 
-_Piece = list[Step] | _Range
+type _Piece = list[Step] | _Range
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ class InOwnVersion:
     paths: Sequence[tuple[str, ...]]
 
 
-ResetFields = Sequence[tuple[str, ...]] | AllExcept | InOwnVersion
+type ResetFields = Sequence[tuple[str, ...]] | AllExcept | InOwnVersion
 """The paths that an endpoint ignores."""
 
 
@@ -92,7 +92,7 @@ class VersionedSet(NamedTuple):
     time: str | None
 
 
-Managers = dict[ManagerKey, VersionedSet]
+type Managers = dict[ManagerKey, VersionedSet]
 
 
 def _writer(manager: str, operation: str, api_version: str, subresource: str) -> ManagerKey:
@@ -236,10 +236,10 @@ class _Change(NamedTuple):
     converted: Mapping[str, typed.Comparison]
 
     @classmethod
-    def of(cls, whole: typed.Comparison, api_version: str, reset_fields: ResetFields) -> "_Change":
+    def of(cls, whole: typed.Comparison, api_version: str, reset_fields: ResetFields) -> _Change:
         return cls(api_version, _without_reset(whole, reset_fields), whole, reset_fields, {})
 
-    def across(self, versions: Versions, managers: Managers, old: JSONObject, new: JSONObject) -> "_Change":
+    def across(self, versions: Versions, managers: Managers, old: JSONObject, new: JSONObject) -> _Change:
         """Add what changes in those of the managers' versions that have other paths."""
         if self.whole.is_same:
             return self

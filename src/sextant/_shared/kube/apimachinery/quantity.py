@@ -38,7 +38,7 @@ class Quantity:
     format: str = DECIMAL_SI
 
     @classmethod
-    def parse(cls, value: Any) -> "Quantity":
+    def parse(cls, value: Any) -> Quantity:
         """Read a quantity from a JSON string or number."""
         if isinstance(value, str):
             return _parse(value) if len(value) <= _LONGEST else _parse_uncached(value)
@@ -47,11 +47,11 @@ class Quantity:
         return _parse(str(value) if isinstance(value, int) and abs(value) < 1 << 64 else repr(float(value)))
 
     @classmethod
-    def of(cls, value: int, form: str = DECIMAL_SI) -> "Quantity":
+    def of(cls, value: int, form: str = DECIMAL_SI) -> Quantity:
         return cls(_capped(value * _NANO), form)
 
     @classmethod
-    def of_milli(cls, value: int, form: str = DECIMAL_SI) -> "Quantity":
+    def of_milli(cls, value: int, form: str = DECIMAL_SI) -> Quantity:
         return cls(_capped(value * 10**6), form)
 
     @property
@@ -69,22 +69,22 @@ class Quantity:
     def as_float(self) -> float:
         return self.nanos / _NANO
 
-    def __add__(self, other: "Quantity") -> "Quantity":
+    def __add__(self, other: Quantity) -> Quantity:
         return Quantity(_capped(self.nanos + other.nanos), other.format if self.is_zero else self.format)
 
-    def __sub__(self, other: "Quantity") -> "Quantity":
+    def __sub__(self, other: Quantity) -> Quantity:
         return Quantity(_capped(self.nanos - other.nanos), other.format if self.is_zero else self.format)
 
-    def __neg__(self) -> "Quantity":
+    def __neg__(self) -> Quantity:
         return Quantity(-self.nanos, self.format)
 
-    def __mul__(self, factor: int) -> "Quantity":
+    def __mul__(self, factor: int) -> Quantity:
         return Quantity(_capped(self.nanos * factor), self.format)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Quantity) and self.nanos == other.nanos
 
-    def __lt__(self, other: "Quantity") -> bool:
+    def __lt__(self, other: Quantity) -> bool:
         return self.nanos < other.nanos
 
     def __hash__(self) -> int:

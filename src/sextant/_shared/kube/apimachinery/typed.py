@@ -288,7 +288,7 @@ class Comparison(NamedTuple):
 
 _SAME = Comparison({}, {}, {})
 # A node of a comparison: like the sets, but ``None`` where there is nothing.
-_Nodes = tuple[FieldSet | None, FieldSet | None, FieldSet | None]
+type _Nodes = tuple[FieldSet | None, FieldSet | None, FieldSet | None]
 _NOTHING: _Nodes = (None, None, None)
 
 

@@ -11,7 +11,7 @@ from sextant._shared.kube.apimachinery.field import FieldError, Path
 from sextant._shared.kube.apimachinery.gvk import parse_api_version
 from sextant._shared.kube.apimachinery.steps import count_step
 
-NameFunction = Callable[[str], list[str]]
+type NameFunction = Callable[[str], list[str]]
 
 TOTAL_ANNOTATION_BYTES = 256 * 1024
 FIELD_MANAGER_LENGTH = 128

@@ -1,6 +1,5 @@
 """Reads and controls the containers of Docker's engine through the API server of a Sextant cluster."""
 
-from typing import TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -8,8 +7,6 @@ import msgspec
 from sextant._shared.kube.apimachinery.status import StatusError, failure
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.kube.kinds.docker_inventory import GROUP, Container, Containers, DiskUsage, path_of
-
-Report = TypeVar("Report")
 
 
 async def read_containers(client: RestClient, namespace: str) -> Containers:
@@ -33,7 +30,7 @@ async def control_container(client: RestClient, container: Container, action: st
     await (client.request("DELETE", path) if action == "remove" else client.request("POST", f"{path}/{action}"))
 
 
-async def _read(client: RestClient, resource: str, namespace: str, report: type[Report]) -> Report | None:
+async def _read[Report](client: RestClient, resource: str, namespace: str, report: type[Report]) -> Report | None:
     try:
         response = await client.request("GET", path_of(resource, quote(namespace, safe="")))
     except StatusError as error:

@@ -25,7 +25,7 @@ from sextant._shared.wire.egress import (
 )
 from sextant._shared.wire.http.messages import TransportError
 
-ConfigMapReader = Callable[[str, str], Awaitable[dict[str, str]]]
+type ConfigMapReader = Callable[[str, str], Awaitable[dict[str, str]]]
 """A function that returns a ConfigMap's data by namespace and name, or an empty dict if it is missing."""
 
 logger = logging.getLogger("sextant.client.egress")

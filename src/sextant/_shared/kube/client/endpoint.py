@@ -157,5 +157,5 @@ def _is_same_user(fresh: ClientConfig, config: ClientConfig) -> bool:
     return fresh.cert_data == config.cert_data or (fresh.cert_data is not None and _subject(fresh) == _subject(config))
 
 
-def _subject(config: ClientConfig) -> "x509.Name":
+def _subject(config: ClientConfig) -> x509.Name:
     return x509.load_pem_x509_certificate(config.cert_data or b"").subject

@@ -9,7 +9,7 @@ import logging
 import random
 from collections import OrderedDict, deque
 from dataclasses import dataclass, field
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from sextant._shared.foundation.concurrency.token_bucket import TokenBucket
 from sextant._shared.foundation.formats.jsonio import JSONObject
@@ -20,7 +20,7 @@ from sextant._shared.kube.client.response_status import is_not_found
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.wire.http.messages import TransportError
 
-EventType = Literal["Normal", "Warning"]
+type EventType = Literal["Normal", "Warning"]
 
 MAX_MESSAGE = 1024
 SIMILAR_LIMIT = 10
@@ -33,9 +33,6 @@ BATCH = 16
 """Events about different objects are written concurrently, up to this many, so that they share the store's commits."""
 _EVENT_TTL_SECONDS = 3600.0
 """The API server's default. An Event that was not repeated for so long is gone."""
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
 @dataclass(slots=True)
@@ -51,21 +48,21 @@ class _Sent:
     first: str
 
 
-class _Recent(Generic[_Key, _Value]):
+class _Recent[Key, Value]:
     """Up to ``REMEMBERED`` entries. Those not put for ``seconds`` go too, as most are about objects that are gone."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
-        self._entries: OrderedDict[_Key, tuple[float, _Value]] = OrderedDict()
+        self._entries: OrderedDict[Key, tuple[float, Value]] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._entries)
 
-    def get(self, key: _Key) -> _Value | None:
+    def get(self, key: Key) -> Value | None:
         entry = self._entries.get(key)
         return None if entry is None else entry[1]
 
-    def put(self, key: _Key, value: _Value, now: float) -> None:
+    def put(self, key: Key, value: Value, now: float) -> None:
         entries = self._entries
         entries[key] = (now + self._seconds, value)
         entries.move_to_end(key)

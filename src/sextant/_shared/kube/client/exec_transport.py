@@ -5,7 +5,7 @@ import base64
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.deferred import DeferredModule
@@ -29,8 +29,7 @@ if TYPE_CHECKING:
 else:
     oidc = DeferredModule("sextant._shared.kube.client.oidc")
 
-T = TypeVar("T")
-Pairs = Iterable[tuple[str, str]]
+type Pairs = Iterable[tuple[str, str]]
 
 
 class ExecTransport:
@@ -109,7 +108,7 @@ class ExecTransport:
                 return renewal.result()
         raise TransportError("the client is closed", sent=False)
 
-    async def _upgrade(self, send: Callable[[Transport, Pairs], Awaitable[T]], headers: Pairs) -> T:
+    async def _upgrade[T](self, send: Callable[[Transport, Pairs], Awaitable[T]], headers: Pairs) -> T:
         fields, credential = list(headers), await self.sign_in()
         try:
             return await self._send(send, fields, credential)
@@ -118,7 +117,7 @@ class ExecTransport:
                 raise
         return await self._send(send, fields, await self.sign_in(refused=credential))
 
-    async def _send(
+    async def _send[T](
         self, send: Callable[[Transport, Pairs], Awaitable[T]], headers: Pairs, credential: Credential
     ) -> T:
         bearer = [("authorization", f"Bearer {credential.token}")] if credential.token else []

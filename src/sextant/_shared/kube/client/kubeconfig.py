@@ -70,7 +70,7 @@ class ClientConfig:
     proxy_url: str = ""
     source: tuple[Path, str, str] | None = field(default=None, compare=False, repr=False, kw_only=True)
     """The kubeconfig file, cluster name and user name this came from, for reloading renewed certificates."""
-    exec_plugin: "plugins.ExecConfig | None" = field(default=None, hash=False, repr=False, kw_only=True)
+    exec_plugin: "plugins.ExecConfig | None" = field(default=None, hash=False, repr=False, kw_only=True)  # noqa: UP037 - unquoted, it loads the module
     """The program that gives the credential if no other is set. It must not come from an untrusted place."""
     oidc_user: OIDCUser | None = field(default=None, repr=False, kw_only=True)
     """Where the ID token is kept and renewed, if no other token is set. It must not come from an untrusted place."""
@@ -123,7 +123,7 @@ class Kubeconfig:
     """The file that defines each user."""
 
     @classmethod
-    def from_document(cls, document: Mapping[str, Any], base: Path | None = None) -> "Kubeconfig":
+    def from_document(cls, document: Mapping[str, Any], base: Path | None = None) -> Kubeconfig:
         """Parse one kubeconfig document. Relative paths in it are resolved against the directory ``base``."""
         config = cls(
             current_context=document.get("current-context") or "",
@@ -136,7 +136,7 @@ class Kubeconfig:
                 target.setdefault(item.get("name") or "", _with_absolute_paths(item.get(entry) or {}, base))
         return config
 
-    def merge(self, other: "Kubeconfig") -> None:
+    def merge(self, other: Kubeconfig) -> None:
         """Merge in the entries of ``other`` that are not defined here."""
         self.user_files |= {name: file for name, file in other.user_files.items() if name not in self.users}
         for section in _SECTIONS:
@@ -319,7 +319,7 @@ def _with_absolute_paths(entry: JSONObject, base: Path | None) -> JSONObject:
     return {key: str(base / value) if key in FILE_KEYS and value else value for key, value in entry.items()}
 
 
-def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> "plugins.ExecConfig":
+def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> plugins.ExecConfig:
     if not is_allowed:
         raise KubeconfigError(
             "the user's 'exec' plug-in is not allowed here: this part of Sextant runs no program for a kubeconfig; "

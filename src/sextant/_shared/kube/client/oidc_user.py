@@ -13,7 +13,7 @@ class OIDCUser(NamedTuple):
     client_id: str
 
     @staticmethod
-    def of(file: Path, name: str, provider: object) -> "OIDCUser | None":
+    def of(file: Path, name: str, provider: object) -> OIDCUser | None:
         """Return the user of an ``auth-provider``, if that names an issuer and a client."""
         match provider:
             case {"name": "oidc", "config": {"idp-issuer-url": str(issuer), "client-id": str(client_id)}}:

@@ -4,8 +4,6 @@ Objects are plain dicts. An error response raises ``apimachinery.status.StatusEr
 counterpart: client-go ``rest`` and ``dynamic``.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, overload
@@ -537,7 +535,7 @@ class RestClient:
         self, resource: ResourceType[Any, Any], name: str, subresource: str, body: JSONMapping, namespace: str = ""
     ) -> JSONObject:
         """POST ``body`` to a subresource such as ``binding``, ``eviction`` or ``token``; return the response."""
-        return await self.call("POST", resource.path(namespace, name, subresource), (), body)
+        return await self.call("POST", resource.path(namespace, name, subresource), (), dict(body))
 
     async def call(
         self,

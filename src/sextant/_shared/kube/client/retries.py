@@ -5,7 +5,6 @@ import math
 import ssl
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import TypeVar
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.concurrency.backoff import Backoff
@@ -14,8 +13,6 @@ from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client.cache.factory import CacheSyncTimeoutError
 from sextant._shared.kube.client.response_status import is_conflict
 from sextant._shared.wire.http.messages import TransportError
-
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.client.retries")
 
@@ -30,7 +27,7 @@ def is_transient(error: BaseException) -> bool:
     return isinstance(error, TimeoutError | CacheSyncTimeoutError)
 
 
-async def retrying(what: str, call: Callable[[], Awaitable[T]], clock: Clock, seconds: float = math.inf) -> T:
+async def retrying[T](what: str, call: Callable[[], Awaitable[T]], clock: Clock, seconds: float = math.inf) -> T:
     """Return the result of an idempotent ``call``, which is repeated after transient errors for up to ``seconds``.
 
     Each such error is logged with ``what``, such as "registering the node". Any other, and the last, is raised.

@@ -10,21 +10,19 @@ import heapq
 import itertools
 from collections.abc import Hashable
 from dataclasses import dataclass, field
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from sextant._shared.foundation.clock import Clock, SystemClock
 from sextant._shared.foundation.concurrency.tasks import TaskSet
 from sextant._shared.foundation.concurrency.token_bucket import TokenBucket
 from sextant._shared.kube.client.instruments import QueueMetrics
 
-K = TypeVar("K", bound=Hashable)
-
 NORMAL_PRIORITY = 0
 # Objects of the initial list and of resyncs: a restart must not delay a fresh edit.
 LOW_PRIORITY = -100
 
 
-class QueueState(Generic[K]):
+class QueueState[K: Hashable]:
     """The synchronous core of the work queue: the queued and the in-progress keys."""
 
     def __init__(self) -> None:
@@ -90,7 +88,7 @@ class QueueState(Generic[K]):
 
 
 @dataclass(slots=True)
-class RateLimiter(Generic[K]):
+class RateLimiter[K: Hashable]:
     """Computes retry delays: the maximum of a per-key exponential backoff and an overall token bucket."""
 
     base_seconds: float = 0.005
@@ -117,7 +115,7 @@ class RateLimiter(Generic[K]):
         return self._failures.get(key, 0)
 
 
-class DelayedKeys(Generic[K]):
+class DelayedKeys[K: Hashable]:
     """The delayed keys of a work queue. If a key is added several times, its earliest deadline wins."""
 
     def __init__(self) -> None:
@@ -155,7 +153,7 @@ class ShutDownError(Exception):
     """The queue is shut down and empty: no more work will come."""
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     """An async work queue for controllers. Delayed keys are released only in ``async with``, or during ``run``."""
 
     def __init__(

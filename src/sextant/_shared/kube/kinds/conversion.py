@@ -5,8 +5,6 @@ annotations do not have upstream's internal format, so autoscaling/v1 clients th
 other kinds have a single version.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 import orjson

@@ -49,7 +49,7 @@ _NAMESPACE: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _PORT: Final = re.compile(r"[1-9][0-9]{0,4}")
 _GRANT: Final = re.compile(rf"(?P<namespace>{_NAMESPACE.pattern})\s+(?P<address>[0-9./]+)(:(?P<port>[0-9]{{1,5}}))?")
 
-ClaimKind = Literal["LoadBalancer", "NodePort", "externalIP", "hostPort"]
+type ClaimKind = Literal["LoadBalancer", "NodePort", "externalIP", "hostPort"]
 
 
 @dataclass(frozen=True, slots=True)

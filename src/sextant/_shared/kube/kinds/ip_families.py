@@ -3,7 +3,7 @@
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 IPV4, IPV6 = FAMILIES = ("IPv4", "IPv6")
-Network = IPv4Network | IPv6Network
+type Network = IPv4Network | IPv6Network
 
 
 def family_of(address_or_range: str | Network) -> str:

@@ -4,8 +4,6 @@ It holds stable versions only (beta versions are off by default) and is built on
 resources are registered by the API server, with the same `Resource` type.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path

@@ -5,7 +5,7 @@ from typing import Any
 
 from sextant._shared.kube.apimachinery.quantity import Quantity
 
-ResourceList = dict[str, Quantity]
+type ResourceList = dict[str, Quantity]
 
 
 def parse_list(raw: Mapping[str, Any] | None) -> ResourceList:

@@ -13,7 +13,7 @@ IMAGES_KEY = "images.v1"
 """In a project's record: which of its images run a copy of a source folder."""
 _STATUS_PREFIXES = ("build.", "sync.", IMAGES_KEY)
 
-Kind = Literal["build", "sync"]
+type Kind = Literal["build", "sync"]
 Outcome = Literal["running", "succeeded", "failed", "interrupted", "unknown"]
 
 
@@ -30,7 +30,7 @@ class Update(msgspec.Struct, frozen=True):
     version: Literal[1] = 1
     expires: float = 0.0
 
-    def as_of(self, now: float) -> "Update":
+    def as_of(self, now: float) -> Update:
         return Update("interrupted", self.time) if 0 < self.expires < now else self
 
 

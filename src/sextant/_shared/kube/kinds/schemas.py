@@ -7,8 +7,6 @@ not modify them. References look like `#/components/schemas/<name>`.
 validation (`strategies`). `published` and the OpenAPI functions keep it.
 """
 
-from __future__ import annotations
-
 import zlib
 from functools import cache, lru_cache
 from importlib import resources

@@ -3,9 +3,7 @@
 Sources: `kubectl api-resources` and the storage strategies of kubernetes/kubernetes.
 """
 
-from __future__ import annotations
-
-Key = tuple[str, str]
+type Key = tuple[str, str]
 
 ADMISSION = "admissionregistration.k8s.io"
 EXTENSIONS = "apiextensions.k8s.io"

@@ -4,7 +4,7 @@ import struct
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import chain
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,7 +14,6 @@ from sextant._shared.promlib.columns.packed import BOUNDS_AT, EXEMPLAR_LABELS_AT
 from sextant._shared.promlib.model.batch import Exemplar, ExplicitTimes
 from sextant._shared.promlib.model.histogram import CounterResetHint, Histogram
 
-_T = TypeVar("_T")
 _HISTOGRAM_HEADER: Final = struct.Struct("<B4d4q")
 _EXEMPLAR_HEADER: Final = struct.Struct("<qxd")
 _HINTS: Final = tuple(CounterResetHint)
@@ -76,7 +75,7 @@ def time_column(times: Mapping[int, int], count: int, default: int) -> NDArray[n
     return column
 
 
-class _Columns(Mapping[int, _T]):
+class _Columns[T](Mapping[int, T]):
     """Packed values, each with the index of its sample. ``places`` is in ascending order. Neither column changes."""
 
     def __init__(self, places: Sequence[int] | NDArray[np.integer], packed: list[bytes]) -> None:
@@ -143,7 +142,7 @@ class HistogramColumns(_Columns[Histogram]):
     """Native histograms by sample index. No place occurs twice."""
 
     @classmethod
-    def of(cls, histograms: Mapping[int, Histogram]) -> "HistogramColumns":
+    def of(cls, histograms: Mapping[int, Histogram]) -> HistogramColumns:
         if not histograms:
             return NO_HISTOGRAMS
         if isinstance(histograms, HistogramColumns):
@@ -165,7 +164,7 @@ class ExemplarColumns(_Columns[Sequence[Exemplar]]):
     """Exemplars by sample index. A place occurs once for each exemplar of its sample."""
 
     @classmethod
-    def of(cls, exemplars: Mapping[int, Sequence[Exemplar]]) -> "ExemplarColumns":
+    def of(cls, exemplars: Mapping[int, Sequence[Exemplar]]) -> ExemplarColumns:
         if not exemplars:
             return NO_EXEMPLARS
         if isinstance(exemplars, ExemplarColumns):
@@ -173,7 +172,7 @@ class ExemplarColumns(_Columns[Sequence[Exemplar]]):
         places = [place for place, own in exemplars.items() for _ in own]
         return cls.in_order(places, [packed_exemplar(exemplar) for own in exemplars.values() for exemplar in own])
 
-    def scraped_at(self, time: int) -> "ExemplarColumns":
+    def scraped_at(self, time: int) -> ExemplarColumns:
         """Give the time of their scrape to the exemplars whose timestamp is 0."""
         return ExemplarColumns(self.places, with_scrape_time(self.packed, time)) if self.packed else self
 

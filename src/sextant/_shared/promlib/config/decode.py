@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from types import GenericAlias, NoneType
-from typing import TYPE_CHECKING, Any, Final, TypeVar, get_args, get_origin
+from typing import TYPE_CHECKING, Any, Final, get_args, get_origin
 
 import yaml
 
@@ -30,8 +30,6 @@ else:
     logging = DeferredModule("logging")
 
 
-S = TypeVar("S", bound=Settings)
-
 MAX_DEPTH: Final = 100
 MAX_NODES: Final = 5_000_000
 """Maximum number of YAML nodes after alias expansion."""
@@ -48,7 +46,7 @@ _NODES: Final = {
 _TAGS: Final = {str: "!!str", bool: "!!bool", int: "!!int", float: "!!float"}
 
 Node = Any
-Kinds = Mapping[str, type[Settings]]
+type Kinds = Mapping[str, type[Settings]]
 """The service discovery configuration classes, by YAML key such as ``http_sd_configs``.
 
 The caller passes them to ``load``.
@@ -66,7 +64,7 @@ class Unmarshaler(Decoder):
         self._nodes = 0
         self._depth = 0
 
-    def section(self, node: Node, kind: type[S]) -> S:
+    def section[S: Settings](self, node: Node, kind: type[S]) -> S:
         """Decode a YAML mapping into the configuration class ``kind``.
 
         The result is validated unless it had type errors.
@@ -198,7 +196,7 @@ class DiscoveryConfigs(Settings):
             self.by_key[key] = sections
 
 
-def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_strict: bool = True) -> S:
+def load[S: Settings](text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_strict: bool = True) -> S:
     """Decode a YAML document into the configuration class ``kind``.
 
     An empty document gives the defaults. ``kinds`` holds the service discovery configuration classes by YAML key.

@@ -39,7 +39,7 @@ class TLSVersion(str):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "TLSVersion":
+    def parse(cls, text: str) -> TLSVersion:
         """Parse a TLS version name.
 
         Raises:

@@ -23,7 +23,7 @@ class Duration(float):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "Duration":
+    def parse(cls, text: str) -> Duration:
         """Parse a Prometheus duration.
 
         Raises:
@@ -49,7 +49,7 @@ class Size(int):
     _NAMES: Final = ("", "K", "M", "G", "T", "P", "E")
 
     @classmethod
-    def parse(cls, text: str) -> "Size":
+    def parse(cls, text: str) -> Size:
         """Parse a size in bytes.
 
         Raises:
@@ -106,7 +106,7 @@ class FileName(str):
 
     __slots__ = ()
 
-    def within(self, directory: str) -> "FileName":
+    def within(self, directory: str) -> FileName:
         return FileName(PurePath(directory, self)) if self else self
 
 
@@ -116,7 +116,7 @@ class Url(str):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "Url":
+    def parse(cls, text: str) -> Url:
         """Parse a URL.
 
         Raises:

@@ -30,7 +30,7 @@ class ResolverSettings:
     """The resolver's ``ndots``: a name with at least this many dots is first tried without the search domains."""
 
     @classmethod
-    def read(cls, path: Path = SETTINGS_FILE) -> "ResolverSettings":
+    def read(cls, path: Path = SETTINGS_FILE) -> ResolverSettings:
         """Read the resolver configuration from a ``resolv.conf`` file.
 
         Raises:

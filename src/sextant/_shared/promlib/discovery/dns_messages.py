@@ -37,7 +37,7 @@ class Answer:
     records: tuple[Record, ...]
 
 
-def make_query(name: str, type_: str) -> "Message":
+def make_query(name: str, type_: str) -> Message:
     """Build a recursive DNS query with a random id. ``type_`` is the record type, such as ``SRV``.
 
     Raises:
@@ -56,7 +56,7 @@ def make_query(name: str, type_: str) -> "Message":
         raise MessageError(f"invalid domain name {name!r}") from error
 
 
-def answer_of(response: "Message") -> Answer:
+def answer_of(response: Message) -> Answer:
     """Convert a dnspython response to an ``Answer``: its response code and the records that can become targets."""
     from dns.flags import TC  # noqa: PLC0415
 

@@ -19,7 +19,7 @@ LOOK_SECONDS: Final = 2.0
 """Polling interval for file changes. Files are also reread at every refresh interval."""
 _PATH_LABEL: Final = "__meta_filepath"
 
-Stamp = tuple[int, int, int]
+type Stamp = tuple[int, int, int]
 
 _LOGGER = logging.getLogger("sextant.scrape.discovery")
 

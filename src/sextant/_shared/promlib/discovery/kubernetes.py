@@ -130,7 +130,7 @@ class KubernetesDiscoverer:
         return factory.informer(resource, namespace if resource.namespaced else "", selection)
 
     @staticmethod
-    def _handler(changed: "Any") -> EventHandler:
+    def _handler(changed: Any) -> EventHandler:
         return EventHandler(
             on_add=lambda obj, _: changed(_key(obj)),
             on_update=lambda _, obj: changed(_key(obj)),
@@ -141,7 +141,7 @@ class KubernetesDiscoverer:
         self._changed.add(key)
         self._wake.set()
 
-    def _marker(self, kind: str) -> "Any":
+    def _marker(self, kind: str) -> Any:
         def changed(key: str) -> None:
             for needing in self._needed_by.get((kind, key), ()):
                 self._mark(needing)

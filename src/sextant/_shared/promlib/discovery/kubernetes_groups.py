@@ -9,9 +9,9 @@ from sextant._shared.promlib.discovery.settings import AttachedMetadata, Role
 from sextant._shared.promlib.discovery.target_group import ADDRESS, TargetGroup
 from sextant._shared.wire.urls import join_host_port
 
-Object = Mapping[str, Any]
-Labels = dict[str, str]
-Find = Callable[[str, str], Object | None]
+type Object = Mapping[str, Any]
+type Labels = dict[str, str]
+type Find = Callable[[str, str], Object | None]
 """Returns the object of a kind (``pods``, ``services``, …) by its key, if it is known."""
 
 _PREFIX: Final = "__meta_kubernetes_"

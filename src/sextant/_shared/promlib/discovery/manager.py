@@ -13,7 +13,7 @@ from sextant._shared.promlib.discovery.catalog import UnsupportedDiscoveryError,
 from sextant._shared.promlib.discovery.metrics import CONFIG_NAME
 from sextant._shared.promlib.discovery.target_group import ADDRESS, Discoverer, TargetGroup
 
-Take = Callable[[str, Sequence[TargetGroup]], None]
+type Take = Callable[[str, Sequence[TargetGroup]], None]
 """Callback for changed target groups. It gets the discoverer's name, as sources are unique only per discoverer."""
 
 

@@ -111,7 +111,7 @@ class Role(StrEnum):
     NONE = ""
 
     @classmethod
-    def _missing_(cls, value: object) -> "Role":
+    def _missing_(cls, value: object) -> Role:
         raise ValueError(f'unknown Kubernetes SD role "{value}"')
 
 

@@ -36,11 +36,11 @@ def meta_labels(prefix: str, values: Mapping[str, object] | None) -> dict[str, s
     }
 
 
-Publish = Callable[[Sequence[TargetGroup]], None]
+type Publish = Callable[[Sequence[TargetGroup]], None]
 """Callback for changed target groups. A group without targets means that it was deleted."""
 
 
 class Discoverer(Protocol):
     """Discovers targets until cancelled. It logs and retries transient errors; an exception ends the run."""
 
-    async def run(self, publish: Publish, clock: "Clock") -> None: ...
+    async def run(self, publish: Publish, clock: Clock) -> None: ...

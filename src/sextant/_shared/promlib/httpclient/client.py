@@ -26,7 +26,7 @@ IDLE_SECONDS: Final = 300.0
 LARGEST_REPLY: Final = 64 * 1024 * 1024
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _SHOWN_BYTES: Final = 256
-Signer = Callable[[str, str, Sequence[tuple[str, str]], bytes], Awaitable[Pairs]]
+type Signer = Callable[[str, str, Sequence[tuple[str, str]], bytes], Awaitable[Pairs]]
 """Given a request's method, URL, headers and body, returns its headers together with those of a signature."""
 
 
@@ -38,7 +38,7 @@ class Reply:
     headers: Headers
     body: bytes
 
-    def check(self, url: str, now: float | None = None) -> "Reply":
+    def check(self, url: str, now: float | None = None) -> Reply:
         """Return the response if its status is 2xx. ``now`` is needed to read a ``Retry-After`` date.
 
         Raises:

@@ -24,8 +24,8 @@ else:
     padding = DeferredModule("cryptography.hazmat.primitives.asymmetric.padding")
     serialization = DeferredModule("cryptography.hazmat.primitives.serialization")
 
-Pairs = list[tuple[str, str]]
-Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
+type Pairs = list[tuple[str, str]]
+type Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
 """Posts a body to a URL and returns the response body."""
 
 EARLY_SECONDS: Final = 10.0

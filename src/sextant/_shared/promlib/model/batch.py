@@ -3,15 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant._shared.promlib.model.histogram import Histogram
 from sextant._shared.promlib.model.labels import Labels
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,13 +38,13 @@ class ExplicitTimes(Mapping[int, int]):
         self.times = times
 
     @classmethod
-    def of(cls, times: Mapping[int, int]) -> "ExplicitTimes":
+    def of(cls, times: Mapping[int, int]) -> ExplicitTimes:
         if isinstance(times, ExplicitTimes):
             return times
         places = sorted(times)
         return cls(np.array(places, np.int64), np.array([times[place] for place in places], np.int64))
 
-    def among(self, taken: NDArray[np.int64]) -> "ExplicitTimes":
+    def among(self, taken: NDArray[np.int64]) -> ExplicitTimes:
         """Return the timestamps of the series at the ascending indexes ``taken``, by their index in ``taken``."""
         is_taken = np.isin(self.places, taken)
         return ExplicitTimes(np.searchsorted(taken, self.places[is_taken]), self.times[is_taken])
@@ -86,7 +84,7 @@ class Batch:
     start_times: Mapping[int, int] = field(default_factory=dict)
     exemplars: Mapping[int, Sequence[Exemplar]] = field(default_factory=dict)
 
-    def subset(self, kept: Sequence[int], vanished: Sequence[Labels]) -> "Batch":
+    def subset(self, kept: Sequence[int], vanished: Sequence[Labels]) -> Batch:
         """Return a batch of the series at the ascending indexes ``kept``, with stale markers for ``vanished``."""
         places = np.array(kept, np.int64)
         return Batch(
@@ -101,10 +99,10 @@ class Batch:
         )
 
 
-def _among(by_place: Mapping[int, _T], taken: NDArray[np.int64]) -> Mapping[int, _T]:
+def _among[T](by_place: Mapping[int, T], taken: NDArray[np.int64]) -> Mapping[int, T]:
     """Select as ``ExplicitTimes.among`` does. A mapping that consists of columns has such a method itself."""
     if hasattr(by_place, "among"):
-        columns: Mapping[int, _T] = by_place.among(taken)
+        columns: Mapping[int, T] = by_place.among(taken)
         return columns
     return {new: by_place[old] for new, old in enumerate(taken.tolist()) if old in by_place} if by_place else {}
 
@@ -168,7 +166,7 @@ class SeriesTuple(tuple[Labels, ...]):  # noqa: SLOT001 - a tuple's subclass can
     ids: NDArray[np.uintp]
 
     @classmethod
-    def of(cls, series: Iterable[Labels], ids: NDArray[np.uintp]) -> "SeriesTuple":
+    def of(cls, series: Iterable[Labels], ids: NDArray[np.uintp]) -> SeriesTuple:
         made = cls(series)
         made.ids = ids
         return made

@@ -15,7 +15,7 @@ class ValidationScheme(StrEnum):
     UTF8 = "utf8"
 
     @classmethod
-    def _missing_(cls, value: object) -> "ValidationScheme":
+    def _missing_(cls, value: object) -> ValidationScheme:
         raise ValueError(f'unrecognized ValidationScheme: "{value}"')
 
     def takes_label(self, name: str) -> bool:

@@ -105,7 +105,7 @@ class Point:
     def attributes(self, merged: Callable[[str, str], str] | None = None) -> dict[str, str]:
         return fields.attributes(self.identity, self.attribute_tag, merged)
 
-    def exemplars(self) -> "list[Exemplar]":
+    def exemplars(self) -> list[Exemplar]:
         if not self.exemplar_count:
             return []
         return [Exemplar(data) for data in fields.repeated(self.data, self.exemplar_tag)]

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from itertools import compress
-from typing import TypeVar
 
 import numpy as np
 
@@ -10,8 +9,6 @@ from sextant._shared.promlib.columns.columns import ExemplarColumns
 from sextant._shared.promlib.model.batch import Batch, ExplicitTimes, concatenated, indexes_in
 from sextant._shared.promlib.model.labels import Labels
 from sextant._shared.promlib.textparse.columns import Columns
-
-T = TypeVar("T")
 
 
 class BatchBuilder:
@@ -36,9 +33,9 @@ class BatchBuilder:
         self._left: Sequence[Labels] = ()
         """Series inherited from a previous scrape loop for the same target."""
 
-    def follow(self, previous: "BatchBuilder") -> None:
+    def follow(self, previous: BatchBuilder) -> None:
         """Take over staleness tracking from the previous scrape loop's builder."""
-        self._left = list(dict.fromkeys((*self._left, *previous._live())))  # noqa: SLF001 - its own class
+        self._left = list(dict.fromkeys((*self._left, *previous._live())))
 
     def _live(self) -> list[Labels]:
         """Return the series that get a stale marker if the target is removed."""
@@ -62,7 +59,7 @@ class BatchBuilder:
         """Return the series of the parsed scrape ``columns`` that were not in the target's last batch."""
         return () if columns.series is self._exposed else self._change_to(columns.series).added
 
-    def _change_to(self, series: Sequence[Labels]) -> "_Change":
+    def _change_to(self, series: Sequence[Labels]) -> _Change:
         change = self._change
         if change is None or change.before is not self._exposed or change.after is not series:
             change = self._change = _Change(self._exposed, series)

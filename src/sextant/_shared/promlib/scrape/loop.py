@@ -170,11 +170,11 @@ class ScrapeLoop:
         """Ask the scrape loop to stop once the current scrape has finished."""
         self._is_stopping = True
 
-    def follow(self, previous: "ScrapeLoop") -> None:
+    def follow(self, previous: ScrapeLoop) -> None:
         """Take over the state of the same target's previous scrape loop, which has stopped, and release that loop."""
         if previous.state.last_scrape:
             self.state = previous.state
-            self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
+            self._batcher.follow(previous._batcher)
         previous.close()
         previous.end(None)
 

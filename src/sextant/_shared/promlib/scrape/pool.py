@@ -30,7 +30,7 @@ GATHER_SECONDS: Final = 0.1
 LARGEST_SHARE: Final = 20
 """Syncing targets may use at most 1/N of the CPU time."""
 
-Discovered = Mapping[str, str]
+type Discovered = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class _Scraped:
     loop: ScrapeLoop
     task: asyncio.Task[None]
     discovered: Discovered
-    predecessors: list["_Scraped"]
+    predecessors: list[_Scraped]
     """The target's earlier scrape loops, until this one has taken over their state."""
     ending: asyncio.Task[None] | None = None
     """The task that writes the stale markers once the loop is stopped."""
@@ -129,7 +129,7 @@ class ScrapePool:
 
     # its life
 
-    def start(self, previous: "ScrapePool | None" = None) -> None:
+    def start(self, previous: ScrapePool | None = None) -> None:
         """Start discovering and scraping the job's targets.
 
         ``previous`` is the pool that this one replaces after a reload, if any. Targets that both scrape keep their

@@ -28,7 +28,7 @@ else:
     fractions = DeferredModule("fractions")
 
 
-Function = Callable[..., Any]
+type Function = Callable[..., Any]
 _LARGE: Final = ("k", "M", "G", "T", "P", "E", "Z", "Y")
 _SMALL: Final = ("m", "u", "n", "p", "f", "a", "z", "y")
 _BINARY: Final = ("ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi")

@@ -27,7 +27,7 @@ def _rounded(duration: timedelta, unit: timedelta | int, threshold: float) -> ti
     return step * (count + (rest / step >= threshold)) * (-1 if duration < timedelta() else 1)
 
 
-_Methods = dict[str, Callable[..., Any]]
+type _Methods = dict[str, Callable[..., Any]]
 _TIME_METHODS: Final[_Methods] = {
     "Add": lambda time, duration: time + _duration(duration),
     "After": lambda time, other: time > other,

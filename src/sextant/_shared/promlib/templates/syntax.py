@@ -1,7 +1,6 @@
 """The template syntax tree. ``str()`` of an operand is its text in error messages."""
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from sextant._shared.foundation.formats.go.quoting import quote
 
@@ -62,7 +61,7 @@ class Function:
 class Chain:
     """A parenthesized pipeline followed by field accesses, such as ``(pipeline).Field``."""
 
-    pipeline: "Pipeline"
+    pipeline: Pipeline
     names: tuple[str, ...]
     at: int
 
@@ -70,7 +69,7 @@ class Chain:
         return f"({self.pipeline})" + "".join(f".{name}" for name in self.names)
 
 
-Operand: TypeAlias = Dot | Literal | Field | Variable | Function | Chain
+Operand = Dot | Literal | Field | Variable | Function | Chain
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,8 +114,8 @@ class Branch:
 
     kind: str
     pipeline: Pipeline
-    body: "tuple[Node, ...]"
-    otherwise: "tuple[Node, ...]"
+    body: tuple[Node, ...]
+    otherwise: tuple[Node, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +137,7 @@ class Jump:
     kind: str
 
 
-Node: TypeAlias = Text | Action | Branch | Include | Jump
+type Node = Text | Action | Branch | Include | Jump
 
 
 @dataclass(slots=True)

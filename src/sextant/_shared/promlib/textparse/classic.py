@@ -174,7 +174,7 @@ class Relations:
     """How many samples are parts of converted histograms, and of how many, including those that relabeling drops."""
 
     @classmethod
-    def of(cls, entries: Sequence[Entry]) -> "Relations":
+    def of(cls, entries: Sequence[Entry]) -> Relations:
         created: dict[Group, int] = {}
         histograms: dict[Group, ClassicHistogram] = {}
         lines = 0

@@ -15,8 +15,8 @@ from sextant._shared.promlib.model.batch import Exemplar, ExplicitTimes, Metadat
 from sextant._shared.promlib.model.histogram import Histogram
 from sextant._shared.promlib.model.labels import Labels, labels_of
 
-Floats = NDArray[np.float64]
-Integers = NDArray[np.int64]
+type Floats = NDArray[np.float64]
+type Integers = NDArray[np.int64]
 
 
 def max_entries(sample_limit: int) -> int:
@@ -94,7 +94,7 @@ class Columns:
     def repeated(self) -> int:
         return self.kept - len(self.series)
 
-    def among(self, taken: Integers | None, series: Sequence[Labels]) -> "Columns":
+    def among(self, taken: Integers | None, series: Sequence[Labels]) -> Columns:
         """Return the samples at the ascending indexes ``taken``, whose labels are ``series``. None takes all."""
         if taken is None:
             return self if series is self.series else replace(self, series=series)
@@ -108,7 +108,7 @@ class Columns:
             exemplars=ExemplarColumns.of(self.exemplars).among(taken),
         )
 
-    def without(self, places: Sequence[int] | Integers) -> "Columns":
+    def without(self, places: Sequence[int] | Integers) -> Columns:
         """Return the samples except those at the indexes ``places``."""
         is_taken = np.ones(len(self.series), np.bool_)
         is_taken[np.asarray(places, np.int64)] = False
@@ -116,7 +116,7 @@ class Columns:
         return self.among(np.flatnonzero(is_taken), series)
 
 
-Reading = Generator[None, None, Columns]
+type Reading = Generator[None, None, Columns]
 """An incremental parse. It yields regularly, so that the caller can do other work."""
 
 
@@ -154,9 +154,7 @@ class Selection:
     kept: int
 
     @classmethod
-    def of(
-        cls, labels: Sequence[Labels | None], *, last_counts: Callable[[int], bool] = lambda _: False
-    ) -> "Selection":
+    def of(cls, labels: Sequence[Labels | None], *, last_counts: Callable[[int], bool] = lambda _: False) -> Selection:
         """Select the samples to keep, one per series.
 
         ``labels`` has each sample's labels, or None if it is dropped. Series are compared by identity, so equal labels

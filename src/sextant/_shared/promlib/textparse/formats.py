@@ -90,13 +90,13 @@ def media_type_of(content_type: str, fallback: Protocol | None) -> str:
 
 def reader_for(
     media_type: str,
-    admit: "columns.Admission | None" = None,
+    admit: columns.Admission | None = None,
     *,
-    grouping: "classic.Grouping | None" = None,
+    grouping: classic.Grouping | None = None,
     native_histograms: bool = True,
     sample_limit: int = 0,
     keeps_all: bool = False,
-) -> "columns.Reader":
+) -> columns.Reader:
     """Create one target's parser for the protobuf, Prometheus text or OpenMetrics media type.
 
     ``admit`` relabels or drops each series, and ``keeps_all`` promises that it drops none. ``grouping`` says how to

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TypeVar
 
 import numpy as np
 
@@ -17,8 +16,6 @@ from sextant._shared.promlib.textparse.classic import Entry, Grouping, Part, Rel
 from sextant._shared.promlib.textparse.columns import Columns, ExpositionError, Floats, Integers, Selection
 from sextant._shared.promlib.textparse.decoding.custom_buckets import from_samples
 from sextant._shared.promlib.textparse.numbers import Numbers
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -81,7 +78,7 @@ class Layout:
     """For each line, the sample index of the converted histogram of which it is a part, or -1."""
 
     @classmethod
-    def of(cls, entries: Sequence[Entry], samples: Samples, *, is_grouped: bool) -> "Layout":
+    def of(cls, entries: Sequence[Entry], samples: Samples, *, is_grouped: bool) -> Layout:
         relations = Relations.of(entries) if is_grouped else None
         if relations is not None:
             entries = [entry.labels if isinstance(entry, Part) else entry for entry in entries]

@@ -4,15 +4,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import reduce
 from operator import iadd
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant._shared.promlib.textparse.columns import Integers
 
-E = TypeVar("E")
-Mask = NDArray[np.bool_]
+type Mask = NDArray[np.bool_]
 
 PIECE_BYTES: Final = 256 * 1024
 """Bytes parsed at once: this fits the CPU cache and takes about a millisecond."""
@@ -64,7 +63,7 @@ def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]
 
 
 @dataclass(slots=True)
-class Lines(Generic[E]):
+class Lines[E]:
     """The scrape cache for text formats: each line of a scrape without its sample value.
 
     The cached part is called the line's head. For a sample it is the text before the value; for any other line it is
@@ -100,7 +99,7 @@ class Lines(Generic[E]):
         )
         return dict(zip(map(self.heads.__getitem__, spans), self.entries, strict=True))
 
-    def cut(self, start: int, end: int) -> "Lines[E]":
+    def cut(self, start: int, end: int) -> Lines[E]:
         samples = slice(int(self.samples_before[start]), int(self.samples_before[end]))
         heads = self.heads[self.ends[start] : self.ends[end]]
         return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
@@ -130,7 +129,7 @@ class Lines(Generic[E]):
         return line + 1 if place >= 0 and self.ends[line] == place else start
 
 
-def join(parts: list[Lines[E]]) -> Lines[E]:
+def join[E](parts: list[Lines[E]]) -> Lines[E]:
     """Concatenate runs of cached lines into one ``Lines``."""
     if len(parts) == 1:
         return parts[0]
@@ -142,7 +141,7 @@ def join(parts: list[Lines[E]]) -> Lines[E]:
     )
 
 
-class LineMatcher(Generic[E]):
+class LineMatcher[E]:
     """Matches a new scrape against the previous scrape's lines, and collects the lines that differ."""
 
     def __init__(self, known: Lines[E]) -> None:

@@ -58,11 +58,11 @@ MetricFamily: 1 name string, 2 help string, 3 type int32, 4 metric *Metric, 5 un
 """,
 )
 
-Key = tuple[object, ...]
+type Key = tuple[object, ...]
 """The identity of a family's series: its name, type and unit."""
-_Family = tuple[str, str, str, str, list[bytes]]
+type _Family = tuple[str, str, str, str, list[bytes]]
 """A family's name, type, help and unit, and the key of each of its metrics."""
-_Series = tuple[Labels | None, ...]
+type _Series = tuple[Labels | None, ...]
 """The relabeling result for each sample of a metric."""
 
 

@@ -8,7 +8,7 @@ from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._shared.promlib.model.labels import NAME, Labels, labels_of
 from sextant._shared.promlib.textparse.columns import ExpositionError
 
-Pairs = list[tuple[str, str]]
+type Pairs = list[tuple[str, str]]
 
 _ITEM: Final = re.compile(
     r'[ \t]*(?:(?P<bare>[a-zA-Z_][a-zA-Z0-9_]*)|"(?P<quoted>(?:[^"\\]|\\.)*+)")[ \t]*'

@@ -300,7 +300,7 @@ class LongReply:
         self.chunks = chunks
 
 
-UnaryHandler = Callable[[bytes, "UnaryCall"], bytes | list[bytes] | Awaitable[bytes | LongReply] | None]
+type UnaryHandler = Callable[[bytes, "UnaryCall"], bytes | list[bytes] | Awaitable[bytes | LongReply] | None]
 
 
 class UnaryCall(ServerCall):
@@ -434,7 +434,7 @@ class StreamCall(ServerCall):
         head: RequestHead,
         host: StreamHost,
         method: Method,
-        open_call: "Callable[[StreamCall], CallCallbacks]",
+        open_call: Callable[[StreamCall], CallCallbacks],
     ) -> None:
         super().__init__(stream, head, host, method)
         self.ends_when_going_away = True
@@ -544,7 +544,7 @@ class AsyncCall(StreamCall):
         head: RequestHead,
         host: StreamHost,
         method: Method,
-        serve: "Callable[[AsyncCall], Awaitable[None]]",
+        serve: Callable[[AsyncCall], Awaitable[None]],
     ) -> None:
         self._messages: deque[bytes] = deque()
         self._waiting_bytes = 0

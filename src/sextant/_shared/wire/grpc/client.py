@@ -117,7 +117,7 @@ class GrpcChannel:
         timeout_seconds: float | None = None,
         metadata: Pairs = (),
         wait_for_ready: bool = False,
-    ) -> "StreamContext":
+    ) -> StreamContext:
         """Return a context manager that starts a call of any type and cancels it on exit if it is still open.
 
         With ``wait_for_ready``, it waits for a reachable server, until the timeout, instead of failing at once.

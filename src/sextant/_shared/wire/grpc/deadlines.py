@@ -14,7 +14,7 @@ RESOLUTION: Final = 0.005
 _NEAR_SLOTS: Final = 2000
 """The number of timer slots ahead of the next due one in which empty slots are kept, since they are soon reused."""
 
-Callback = Callable[[], None]
+type Callback = Callable[[], None]
 
 
 class Deadlines:

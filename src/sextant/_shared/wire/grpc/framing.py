@@ -31,7 +31,7 @@ _RESET_CODES: Final = {0: 13, 7: 14, 8: 1, 11: 8, 12: 7}
 
 Metadata = list[tuple[str, str | bytes]]
 """gRPC metadata as ordered pairs. Values of names that end in ``-bin`` are bytes."""
-Pairs = Iterable[tuple[str, str | bytes]]
+type Pairs = Iterable[tuple[str, str | bytes]]
 
 
 class Status(IntEnum):

@@ -46,14 +46,14 @@ class Health:
             raise GrpcError(Status.NOT_FOUND, f"unknown service {service!r}")
         return _SCHEMA["Response"].encode({"status": self._states[service]})
 
-    def _watch(self, call: StreamCall) -> "_Watch":
+    def _watch(self, call: StreamCall) -> _Watch:
         return _Watch(self, call)
 
-    def add(self, service: str, watch: "_Watch") -> None:
+    def add(self, service: str, watch: _Watch) -> None:
         self._watchers.setdefault(service, set()).add(watch)
         watch.tell(self.state(service))
 
-    def remove(self, service: str, watch: "_Watch") -> None:
+    def remove(self, service: str, watch: _Watch) -> None:
         self._watchers.get(service, set()).discard(watch)
 
 

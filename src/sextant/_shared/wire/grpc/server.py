@@ -39,7 +39,7 @@ from sextant._shared.wire.limits import H2Limits, Limits
 
 GRPC_LIMITS: Final = Limits(h2=H2Limits(concurrent_streams=1000), idle_seconds=float("inf"))
 
-_Maker = Callable[[Stream, RequestHead, StreamHost, Method], UnaryCall | StreamCall]
+type _Maker = Callable[[Stream, RequestHead, StreamHost, Method], UnaryCall | StreamCall]
 
 
 class Services:

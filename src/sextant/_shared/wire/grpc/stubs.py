@@ -8,8 +8,8 @@ from sextant._shared.wire.grpc import AsyncCall, GrpcChannel, GrpcError, Service
 from sextant._shared.wire.proto.codec import ProtoError
 from sextant._shared.wire.proto.schema import Schema, Signature
 
-UnaryMethod = Callable[[JSONObject], Awaitable[JSONObject]]
-StreamMethod = Callable[[JSONObject], AsyncGenerator[JSONObject]]
+type UnaryMethod = Callable[[JSONObject], Awaitable[JSONObject]]
+type StreamMethod = Callable[[JSONObject], AsyncGenerator[JSONObject]]
 
 
 class Stub:

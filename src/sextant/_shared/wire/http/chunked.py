@@ -28,7 +28,7 @@ class End(Enum):
 
 
 END: Final = End.END
-Piece = bytes | End | None
+type Piece = bytes | End | None
 
 
 class Body(Protocol):

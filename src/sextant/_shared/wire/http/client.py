@@ -64,7 +64,7 @@ class HttpClient:
         http2: bool | Literal["auto"] = False,
         host: str = "",
         proxy: str = "",
-        egress: "EgressPolicy | None" = None,
+        egress: EgressPolicy | None = None,
         _dial: Dialer | None = None,  # opens the connections, for example through a tunnel
     ) -> None:
         self._origin = Origin.parse(url)
@@ -156,7 +156,7 @@ class HttpClient:
 
     async def _exchange(
         self, method: str, target: str, headers: Pairs, body: bytes
-    ) -> "_H1Reply | h2_requests.H2ClientReply":
+    ) -> _H1Reply | h2_requests.H2ClientReply:
         if self._h2 is not None:
             try:
                 return await self._h2.exchange(method, self._origin, target, [*self._headers, *headers], body)
@@ -191,7 +191,7 @@ class HttpClient:
             self._pool.give_back(connection)
             raise
 
-    async def _collect(self, connection: "ClientConnection | _H1Reply | h2_requests.H2ClientReply") -> bytes:
+    async def _collect(self, connection: ClientConnection | _H1Reply | h2_requests.H2ClientReply) -> bytes:
         pieces: list[bytes] = []
         size = 0
         try:
@@ -242,7 +242,7 @@ class _Stream:
     """A streamed response body (``messages.ClientStream``). It holds its response until fully read or closed."""
 
     def __init__(
-        self, reply: "_H1Reply | h2_requests.H2ClientReply", read_idle_seconds: float | None, clock: Clock
+        self, reply: _H1Reply | h2_requests.H2ClientReply, read_idle_seconds: float | None, clock: Clock
     ) -> None:
         self._clock = clock
         self._reply: _H1Reply | h2_requests.H2ClientReply | None = reply

@@ -25,7 +25,7 @@ class BrokenConnectionError(Exception):
 class ClientConnection(asyncio.Protocol):
     """A client's HTTP/1.1 connection. It sends one request at a time and reads the response with backpressure."""
 
-    def __init__(self, limits: ClientLimits, on_lost: Callable[["ClientConnection"], None]) -> None:
+    def __init__(self, limits: ClientLimits, on_lost: Callable[[ClientConnection], None]) -> None:
         self._limits = limits
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
@@ -106,7 +106,7 @@ class ClientConnection(asyncio.Protocol):
         self._is_at_end = True
         return b""
 
-    def take_over(self) -> "raw.RawConnection":
+    def take_over(self) -> raw.RawConnection:
         """Detach the raw connection after a 101 Switching Protocols."""
         return raw.RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
 

@@ -24,8 +24,8 @@ from sextant._shared.wire.http.messages import (
 from sextant._shared.wire.http.outbound import TURN_BYTES
 from sextant._shared.wire.http.websocket import WebSocketStream
 
-Pairs = Iterable[tuple[str, str]]
-Upgrade = Callable[[str, Pairs], Awaitable[tuple[Headers, RawStream]]]
+type Pairs = Iterable[tuple[str, str]]
+type Upgrade = Callable[[str, Pairs], Awaitable[tuple[Headers, RawStream]]]
 
 
 def plain(status: int, text: str, headers: Pairs = ()) -> Response:

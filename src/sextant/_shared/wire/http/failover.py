@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TypeVar
 
 from sextant._shared.wire.http.messages import (
     ClientResponse,
@@ -14,8 +13,7 @@ from sextant._shared.wire.http.messages import (
     WebSocket,
 )
 
-T = TypeVar("T")
-Pairs = Iterable[tuple[str, str]]
+type Pairs = Iterable[tuple[str, str]]
 
 
 class FailoverTransport:
@@ -53,7 +51,7 @@ class FailoverTransport:
         """Close all underlying transports."""
         await asyncio.gather(*(server.close() for server in self._transports))
 
-    async def _ask(self, ask: Callable[[Transport], Awaitable[T]]) -> T:
+    async def _ask[T](self, ask: Callable[[Transport], Awaitable[T]]) -> T:
         """Call ``ask`` with the last used transport and return its result.
 
         If the request could not be sent, the other transports are tried in turn.

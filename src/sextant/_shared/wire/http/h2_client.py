@@ -28,7 +28,7 @@ class H2ClientConnection(H2Protocol):
     """
 
     def __init__(
-        self, limits: H2Limits, clock: Clock, on_change: Callable[["H2ClientConnection"], None] = lambda _: None
+        self, limits: H2Limits, clock: Clock, on_change: Callable[[H2ClientConnection], None] = lambda _: None
     ) -> None:
         super().__init__(asyncio.get_running_loop(), clock, limits, Traffic(), is_client=True)
         self._on_change = on_change

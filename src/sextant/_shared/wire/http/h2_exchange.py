@@ -38,9 +38,9 @@ class H2ExchangeConnection(Protocol):
     state: ServerState
     peer: Peer
     refusal: Handler | None
-    waiting: "set[H2Exchange]"
+    waiting: set[H2Exchange]
 
-    def await_body(self, exchange: "H2Exchange", until: float) -> None:
+    def await_body(self, exchange: H2Exchange, until: float) -> None:
         """Schedule a timeout check by ``until`` for an exchange that is waiting for its body."""
         ...
 

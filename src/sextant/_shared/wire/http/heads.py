@@ -13,7 +13,7 @@ _BODILESS: Final = frozenset({204, 304})
 _KNOWN_LINES: Final = 2048
 _KNOWN_BYTES: Final = 256
 
-HeaderPairs = Iterable[tuple[str, str]]
+type HeaderPairs = Iterable[tuple[str, str]]
 
 
 @lru_cache(maxsize=2048)

@@ -37,7 +37,7 @@ from sextant._shared.wire.limits import Limits
 
 _PEER = Peer("in-process")
 
-Pairs = Iterable[tuple[str, str]]
+type Pairs = Iterable[tuple[str, str]]
 
 
 class _Source(Protocol):

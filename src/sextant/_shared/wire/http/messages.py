@@ -20,14 +20,14 @@ class Headers:
     _items: list[tuple[str, str]]
     """The fields. The list is never modified in place, because copies share it."""
 
-    def __init__(self, items: "Headers | Iterable[tuple[str, str]] | Mapping[str, str]" = ()) -> None:
+    def __init__(self, items: Headers | Iterable[tuple[str, str]] | Mapping[str, str] = ()) -> None:
         if type(items) is Headers:
             self._items = items._items  # noqa: SLF001 - its own class
             return
         pairs = items.items() if isinstance(items, Mapping) else items
         self._items = [(name.lower(), value) for name, value in pairs]
 
-    def copy(self) -> "Headers":
+    def copy(self) -> Headers:
         return Headers(self)
 
     def get(self, name: str, default: str = "") -> str:
@@ -118,7 +118,7 @@ class BodyStream(Protocol):
 
     def write(self, data: bytes) -> None: ...
 
-    def write_shared(self, chunk: "SharedChunk") -> None:
+    def write_shared(self, chunk: SharedChunk) -> None:
         """Write a chunk that was framed once and is broadcast to many streams."""
         ...
 
@@ -148,7 +148,7 @@ class SharedChunk:
     h1: bytes
 
     @classmethod
-    def of(cls, payload: bytes) -> "SharedChunk":
+    def of(cls, payload: bytes) -> SharedChunk:
         return cls(payload, b"%x\r\n%b\r\n" % (len(payload), payload))
 
 

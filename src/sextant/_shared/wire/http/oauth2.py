@@ -11,7 +11,7 @@ import orjson
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.wire.http.basic_auth import basic_header
 
-PostForm = Callable[[list[tuple[str, str]], bytes], Awaitable[bytes]]
+type PostForm = Callable[[list[tuple[str, str]], bytes], Awaitable[bytes]]
 """Posts headers and a body to the token endpoint and returns the body of a successful response."""
 _HEADERS: Final = (("content-type", "application/x-www-form-urlencoded"), ("accept", "application/json"))
 

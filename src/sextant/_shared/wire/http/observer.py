@@ -31,4 +31,4 @@ class RequestRecord:
     headers: Headers
 
 
-Observer = Callable[[RequestRecord], None]
+type Observer = Callable[[RequestRecord], None]

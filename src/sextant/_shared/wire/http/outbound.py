@@ -15,7 +15,7 @@ STALL_BYTES: Final = 1024
 TURN_BYTES: Final = 1024 * 1024
 """The maximum bytes written to one peer before yielding to other connections."""
 
-Callback = Callable[[], None]
+type Callback = Callable[[], None]
 
 
 class WriteBuffer:

@@ -6,13 +6,12 @@ import hmac
 import os
 from collections.abc import AsyncIterator, Callable, Hashable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 import bcrypt
 
 from sextant._shared.foundation.errors import SextantError
 
-U = TypeVar("U")
 MAX_CACHED: Final = 10_000
 _THREADS: Final = 2
 _MAX_QUEUED: Final = 256
@@ -48,7 +47,7 @@ class PasswordVerifier:
         self._threads = asyncio.Semaphore(_THREADS)
         self._queues: dict[Hashable, _Queue] = {}
 
-    async def verify(self, hashes: Mapping[U, str], user: U, password: bytes, *, queue: Hashable = None) -> bool:
+    async def verify[U](self, hashes: Mapping[U, str], user: U, password: bytes, *, queue: Hashable = None) -> bool:
         """Whether ``password`` is that of ``user``, given ``hashes``, the password hashes by user name.
 
         The result is False for an unknown user. ``hashes`` may change between calls.

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Protocol, cast
 from urllib.parse import urlsplit
 
 from sextant._shared.foundation.clock import Clock, timeout
@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 
 CLOSE_SECONDS = 1.0
 
-P = TypeVar("P", bound=asyncio.Protocol)
-Dialer = Callable[
+type Dialer = Callable[
     [ssl.SSLContext | None, ClientTLS | None, Callable[[], ClientConnection]], Awaitable[ClientConnection]
 ]
 
@@ -40,7 +39,7 @@ class Origin:
     is_tls: bool
 
     @classmethod
-    def parse(cls, url: str) -> "Origin":
+    def parse(cls, url: str) -> Origin:
         parts = urlsplit(url)
         if parts.scheme == "unix":
             return cls("localhost", 0, parts.path, "", is_tls=False)
@@ -65,7 +64,7 @@ class Origin:
         return f"unix://{self.path}" if self.path else f"{'https' if self.is_tls else 'http'}://{self.authority}"
 
 
-async def dial(
+async def dial[P: asyncio.Protocol](
     origin: Origin,
     context: ssl.SSLContext | None,
     tls: ClientTLS | None,
@@ -89,8 +88,8 @@ async def dial(
     return protocol
 
 
-async def dial_permitted(
-    egress: "EgressPolicy", origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
+async def dial_permitted[P: asyncio.Protocol](
+    egress: EgressPolicy, origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
 ) -> P:
     """Connect to ``origin``, but only at an address or unix socket that the policy ``egress`` permits.
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from sextant._shared.wire.http import heads
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from sextant._shared.wire.egress import EgressPolicy
 
 PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY")
-
-P = TypeVar("P", bound=asyncio.Protocol)
 
 
 def is_loopback(host: str) -> bool:
@@ -101,7 +99,7 @@ class Route:
     """The headers sent to the proxy itself, including its credentials."""
     socks_login: tuple[str, str] | None = field(default=None, repr=False)
     """The user name and password for a SOCKS5 proxy, possibly empty. None if the proxy is not SOCKS5."""
-    egress: "EgressPolicy | None" = field(default=None, repr=False, compare=False)
+    egress: EgressPolicy | None = field(default=None, repr=False, compare=False)
     """The egress policy for an origin that a tenant specified. It does not apply to the administrator's proxy."""
 
     @property
@@ -158,7 +156,9 @@ class Route:
         names = ClientTLS(server_name=server_name or None)
         return await self.dial(context, names, lambda: ClientConnection(limits, lambda _: None))
 
-    async def dial(self, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]) -> P:
+    async def dial[P: asyncio.Protocol](
+        self, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
+    ) -> P:
         """Connect to the origin, through this route's proxy if it has one, and enforce the egress policy, if any.
 
         ``make`` creates the connection object. TLS with the origin is used if the SSL ``context`` is given, and ``tls``
@@ -189,7 +189,7 @@ class Route:
         return connection
 
 
-async def _dial_proxy(proxy: Origin, make: Callable[[], P]) -> P:
+async def _dial_proxy[P: asyncio.Protocol](proxy: Origin, make: Callable[[], P]) -> P:
     """Connect to ``proxy``. A failure names it, since callers' messages name only the server behind it."""
     context = ClientTLS().context() if proxy.is_tls else None
     try:

@@ -75,7 +75,7 @@ class GoneAway:
     pass
 
 
-Event = StreamOpened | DataReceived | StreamReset | GoneAway
+type Event = StreamOpened | DataReceived | StreamReset | GoneAway
 
 
 class SpdyServer:

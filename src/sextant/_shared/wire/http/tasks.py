@@ -17,7 +17,7 @@ SPARES: Final = 64
 
 _OVER: Final = object()
 
-Work = Coroutine[Any, Any, None]
+type Work = Coroutine[Any, Any, None]
 
 
 @coroutine
@@ -45,7 +45,7 @@ class _Worker:
 
     __slots__ = ("_asyncio_future_blocking", "_context", "_go_on", "_is_cancelled", "_pool", "task", "work")
 
-    def __init__(self, pool: "WorkerTasks", work: Work) -> None:
+    def __init__(self, pool: WorkerTasks, work: Work) -> None:
         self._asyncio_future_blocking = False
         self._pool = pool
         self._is_cancelled = False
@@ -99,7 +99,7 @@ class _Worker:
 
     # what a task wants of a future
 
-    def __await__(self) -> Generator["_Worker"]:
+    def __await__(self) -> Generator[_Worker]:
         self._asyncio_future_blocking = True
         yield self
         if self._is_cancelled and self.work is None:
@@ -108,7 +108,7 @@ class _Worker:
     def get_loop(self) -> asyncio.AbstractEventLoop:
         return self._pool.loop
 
-    def add_done_callback(self, callback: Callable[["_Worker"], None], *, context: Context) -> None:
+    def add_done_callback(self, callback: Callable[[_Worker], None], *, context: Context) -> None:
         del context  # the task's own
         self._go_on = callback
 

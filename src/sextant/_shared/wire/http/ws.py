@@ -155,11 +155,11 @@ class WebSocketCore:
             return b""
         return self._connection.send(frames.CloseConnection(code=code, reason=_fit(reason)))
 
-    def _answer_close(self, event: "frames.CloseConnection") -> bytes:
+    def _answer_close(self, event: frames.CloseConnection) -> bytes:
         code = int(event.code)
         return self.close(1000 if code in {1005, 1006} else code, "")
 
-    def _collect(self, event: "frames.Message[Any]", events: list[bytes | str | Closed]) -> None:
+    def _collect(self, event: frames.Message[Any], events: list[bytes | str | Closed]) -> None:
         """Append the fragment ``event`` to the current WebSocket message, and the message to ``events`` once complete.
 
         Memory use depends on the total size, not the number of fragments.

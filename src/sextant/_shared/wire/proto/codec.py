@@ -55,7 +55,7 @@ class Field:
     kind: Kind
     is_repeated: bool
     in_oneof: bool
-    message: "Message | None" = None
+    message: Message | None = None
     enum: Mapping[str, int] | None = None
     tag: bytes = b""
 

@@ -21,7 +21,7 @@ from google.protobuf.message_factory import GetMessageClass
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.wire.proto.codec import ProtoError
 
-_Convert = Callable[[Any], Any]
+type _Convert = Callable[[Any], Any]
 
 
 class Signature(NamedTuple):

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from enum import Enum
 from functools import cache
 from types import NoneType
-from typing import Annotated, Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -20,7 +20,6 @@ from sextant._shared.foundation.secrets import is_secret_name, mask_secrets
 from sextant._systems.collector.confmap.documents import DELIMITER, Expanded, plain
 from sextant._systems.collector.confmap.values import REDACTED, SECTION, Secret
 
-S = TypeVar("S", bound=msgspec.Struct)
 _GO_TYPES: Final = {
     bool: "bool",
     int: "int",
@@ -47,7 +46,7 @@ class InvalidError(SextantError):
         super().__init__("\n".join(f"{DELIMITER.join(path)}: {text}" if path else text for path, text in self.problems))
 
 
-def decode(raw: Mapping[str, Any] | None, struct: type[S]) -> S:
+def decode[S: msgspec.Struct](raw: Mapping[str, Any] | None, struct: type[S]) -> S:
     """Decode a component's configuration. Omitted fields get their defaults.
 
     Raises:

@@ -17,7 +17,7 @@ from sextant._systems.collector.confmap.documents import (
     merge_appending,
 )
 
-Provider = Callable[[str], Awaitable[Retrieved]]
+type Provider = Callable[[str], Awaitable[Retrieved]]
 """Retrieves a configuration URI, given the part after the scheme."""
 
 MAX_EXPANSIONS: Final = 1000

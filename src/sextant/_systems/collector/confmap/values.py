@@ -22,7 +22,7 @@ class Duration(float):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str | int) -> "Duration":
+    def parse(cls, text: str | int) -> Duration:
         """Parse a Go duration string, or a number of nanoseconds.
 
         Raises:
@@ -42,7 +42,7 @@ class Secret(str):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "Secret":
+    def parse(cls, text: str) -> Secret:
         return cls(text)
 
     def __repr__(self) -> str:

@@ -41,13 +41,13 @@ class Buckets:
             count += self.at(index)
         return count
 
-    def between(self, first: i64, end: i64) -> "Buckets":
+    def between(self, first: i64, end: i64) -> Buckets:
         """Return a range of these buckets."""
         if end - first == self.size:
             return self
         return Buckets(first, self.counts[(first - self.offset) * 8 : (end - self.offset) * 8])
 
-    def trimmed(self) -> "Buckets":
+    def trimmed(self) -> Buckets:
         """Return the buckets without the empty ones at both ends."""
         first, end = self.offset, self.end
         while first < end and not self.at(first):
@@ -56,11 +56,11 @@ class Buckets:
             end -= 1
         return self.between(first, end) if first < end else NO_BUCKETS
 
-    def above(self, index: int) -> "Buckets":
+    def above(self, index: int) -> Buckets:
         first = max(int(self.offset), min(index + 1, int(self.end)))
         return self.between(first, self.end)
 
-    def coarser(self, steps: i64) -> "Buckets":
+    def coarser(self, steps: i64) -> Buckets:
         """Return exponential buckets at a scale that is lower by ``steps``. Each step joins them in pairs."""
         steps = min(steps, i64(_INDEX_BITS))
         out = BytesWriter()
@@ -72,7 +72,7 @@ class Buckets:
                 count = 0
         return Buckets(self.offset >> steps, out.getvalue())
 
-    def minus(self, earlier: "Buckets") -> "Buckets | None":
+    def minus(self, earlier: Buckets) -> Buckets | None:
         """Return the increase of each bucket, or None if one has decreased or is gone."""
         if not earlier.size:
             return self

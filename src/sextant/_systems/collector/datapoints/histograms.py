@@ -81,13 +81,13 @@ class Histogram(Distribution):
         if self.has_max:
             write_double(out, max_tag, self.max)
 
-    def take_totals(self, source: "Histogram") -> None:
+    def take_totals(self, source: Histogram) -> None:
         self.count = source.count
         self.has_sum, self.sum = source.has_sum, source.sum
         self.has_min, self.min = source.has_min, source.min
         self.has_max, self.max = source.has_max, source.max
 
-    def add_totals(self, other: "Histogram") -> None:
+    def add_totals(self, other: Histogram) -> None:
         """Add another point's totals. What either point lacks is unknown for both together."""
         self.count = checked_uint64(self.count + other.count)
         self.has_sum &= other.has_sum
@@ -244,7 +244,7 @@ class Exponential(Histogram):
         self.negative.write(out, _NEGATIVE)
         write_float(out, _ZERO_THRESHOLD, self.zero_threshold)
 
-    def copy_values(self) -> "Exponential":
+    def copy_values(self) -> Exponential:
         copy = Exponential()
         copy.take_totals(self)
         copy.scale = self.scale

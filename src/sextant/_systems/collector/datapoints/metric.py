@@ -124,7 +124,7 @@ class Metric:
         self.temporality = temporality
         self.is_monotonic = is_monotonic
 
-    def without_points(self) -> "Metric":
+    def without_points(self) -> Metric:
         """Return an empty copy, which does not keep the request in memory."""
         copy = Metric()
         copy.name = self.name

@@ -101,7 +101,7 @@ class Point:
         self.write(out)
         return out.getvalue()
 
-    def copy(self) -> "Point":
+    def copy(self) -> Point:
         copy = self.copy_values()
         copy.attributes = self.attributes
         copy.exemplars = self.exemplars
@@ -111,13 +111,13 @@ class Point:
         copy.flags = self.flags
         return copy
 
-    def derive_from(self, source: "Point") -> None:
+    def derive_from(self, source: Point) -> None:
         """Take the attributes and times of a point of any type."""
         self.attributes = retagged(source.attributes, self.schema.attributes_tag)
         self.start_time = source.start_time
         self.time = source.time
 
-    def extend_interval(self, earlier: "Point") -> None:
+    def extend_interval(self, earlier: Point) -> None:
         """Make the times cover those of another delta too."""
         if earlier.start_time:
             self.start_time = min(self.start_time, earlier.start_time)
@@ -158,15 +158,15 @@ class Point:
     def write_values(self, out: BytesWriter) -> None:
         raise NotImplementedError
 
-    def copy_values(self) -> "Point":
+    def copy_values(self) -> Point:
         """Return a copy without the fields that all points have."""
         raise NotImplementedError
 
-    def add(self, total: "Point") -> bool:
+    def add(self, total: Point) -> bool:
         """Add a stream's ``total`` to this delta, or return False if their buckets do not match."""
         raise NotImplementedError
 
-    def subtract(self, earlier: "Point") -> bool:
+    def subtract(self, earlier: Point) -> bool:
         """Subtract an earlier cumulative point, or return False and change no value if the stream was reset.
 
         The buckets of ``earlier`` may be made as coarse as this point's.
@@ -280,7 +280,7 @@ class Distribution(Point):
         self.sum = 0.0
         self.has_sum = False
 
-    def subtract_totals(self, earlier: "Distribution") -> None:
+    def subtract_totals(self, earlier: Distribution) -> None:
         self.count -= earlier.count
         if self.has_sum and not math.isnan(self.sum):
             change = self.sum - earlier.sum

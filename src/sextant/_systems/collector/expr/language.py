@@ -10,9 +10,9 @@ from sextant._systems.collector.expr import runtime
 from sextant._systems.collector.expr.functions import BACKWARDS, FUNCTIONS, ITEMWISE, METHODS
 from sextant._systems.collector.expr.tokens import ExprError, Token, tokenize
 
-Environment = Mapping[str, Any]
-Evaluate = Callable[[Environment], Any]
-Warn = Callable[[str], None]
+type Environment = Mapping[str, Any]
+type Evaluate = Callable[[Environment], Any]
+type Warn = Callable[[str], None]
 MAX_NESTING: Final = 60
 MAX_CHAINED: Final = 2000
 """The most operators and member accesses in an expression: evaluation recurses, unchecked in compiled code."""

@@ -3,7 +3,7 @@
 import math
 import operator
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sextant._shared.foundation.formats.go.durations import format_nanoseconds
 from sextant._shared.foundation.formats.go.floats import format_general
@@ -11,7 +11,6 @@ from sextant._systems.collector.expr import times
 from sextant._systems.collector.expr.tokens import ExprError
 from sextant._systems.collector.ottl.values import Duration, Time
 
-T = TypeVar("T")
 MEMORY_BUDGET: Final = 1_000_000
 """A range or a repeated string must be shorter than this."""
 NUMBERS: Final = (int, float)
@@ -23,7 +22,7 @@ ORDERINGS: Final[dict[str, Callable[[Any, Any], Any]]] = {
 }
 
 
-def expect(kind: type[T], value: Any) -> T:
+def expect[T](kind: type[T], value: Any) -> T:
     """Return ``value``, or raise ``ExprError`` if it is not exactly of that type."""
     if type(value) is not kind:
         raise ExprError(f"expected {kind.__name__}, but got {type(value).__name__}")

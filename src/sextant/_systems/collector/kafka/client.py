@@ -5,12 +5,10 @@ import logging
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.extras import how_to_install
-
-T = TypeVar("T")
 
 
 class KafkaError(SextantError):
@@ -46,7 +44,7 @@ class ClientThread:
             raise KafkaError(f"failed to create the Kafka client: {error.args[0].str()}") from error
         self._thread = ThreadPoolExecutor(1, "kafka")
 
-    async def run(self, call: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, call: Callable[..., T], *arguments: Any) -> T:
         """Return ``call(*arguments)``.
 
         Raises:

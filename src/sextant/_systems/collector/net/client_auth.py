@@ -7,7 +7,7 @@ from sextant._systems.collector.interfaces import ClientAuthenticator, HeaderEdi
 from sextant._systems.collector.net.config import AuthConfig
 from sextant._systems.collector.pdata.payload import Client
 
-Pairs = Sequence[tuple[str, str]]
+type Pairs = Sequence[tuple[str, str]]
 
 
 class ClientAuth:

@@ -21,7 +21,7 @@ from sextant._systems.collector.net.client_auth import ClientAuth, overlaid
 from sextant._systems.collector.net.config import HTTPClientConfig
 from sextant._systems.collector.pdata.payload import NOBODY, Client
 
-Pairs = Sequence[tuple[str, str]]
+type Pairs = Sequence[tuple[str, str]]
 _REPLY_BYTES: Final = 1 << 20
 _MOST_REDIRECTS: Final = 10
 

@@ -42,8 +42,8 @@ class IncomingRequest:
     client: Client
 
 
-Handler = Callable[[IncomingRequest], Awaitable[Response]]
-Refuse = Callable[[Request, int, str], Response]
+type Handler = Callable[[IncomingRequest], Awaitable[Response]]
+type Refuse = Callable[[Request, int, str], Response]
 
 
 def refuse_plainly(_: Request, status: int, text: str) -> Response:

@@ -241,7 +241,7 @@ class Compiler:
 
         return call
 
-    def _lambda(self, node: Node) -> "BoundLambda":
+    def _lambda(self, node: Node) -> BoundLambda:
         if not isinstance(node, Lambda):
             _fail("must be a lambda expression", node)
         cells = [[None] for _ in node.parameters]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from sextant._systems.collector.ottl.values import Map, Value
 
@@ -52,7 +52,7 @@ class Context:
             self.scope_holder = scope_holder
             self.scope = scope_holder.scope
 
-    def inner(self) -> "Context":
+    def inner(self) -> Context:
         """Return a child context for an item in the same resource and scope, with a separate cache."""
         made = Context.__new__(Context)
         made.resource_holder = self.resource_holder
@@ -68,8 +68,8 @@ class Context:
         return self.cache
 
 
-Getter: TypeAlias = Callable[[Context], Value]
-Setter: TypeAlias = Callable[[Context, Value], None]
+Getter = Callable[[Context], Value]
+Setter = Callable[[Context, Value], None]
 
 
 class _Unknown:

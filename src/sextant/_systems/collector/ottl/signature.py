@@ -4,7 +4,7 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from sextant._shared.foundation.formats.regex import PatternError, Regex
 from sextant._systems.collector.ottl.context import UNKNOWN, Context, Expression, Getter, constant
@@ -63,7 +63,7 @@ class Environment:
     random: Callable[[int], bytes]
 
 
-Build: TypeAlias = Callable[..., Getter]
+type Build = Callable[..., Getter]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,11 +78,11 @@ class Function:
     """For a function that needs only the values of its arguments, the Python function to call with them."""
 
 
-Functions: TypeAlias = dict[str, Function]
+Functions = dict[str, Function]
 
 
 def declare(
-    registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
+    registry: Functions, name: str, *parameters: tuple[str, Type] | tuple[str, Type, Value]
 ) -> Callable[[Callable[..., Value]], Callable[..., Value]]:
     """Return a decorator that adds a pure Python function to ``registry`` as the OTTL function ``name``.
 
@@ -101,7 +101,7 @@ def declare(
 
 
 def declare_builder(
-    registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
+    registry: Functions, name: str, *parameters: tuple[str, Type] | tuple[str, Type, Value]
 ) -> Callable[[Build], Build]:
     """Return a decorator that adds the OTTL function ``name`` to ``registry``, given the function's builder.
 

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
-from typing import TypeVar
 
 from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._systems.collector.ottl.compiler import Compiler
@@ -14,7 +13,6 @@ from sextant._systems.collector.ottl.paths.contexts import CONTEXTS
 from sextant._systems.collector.ottl.signature import Environment, Functions
 from sextant._systems.collector.ottl.values import Value
 
-T = TypeVar("T")
 DATA_ERRORS = (EvalError, ValueError, OverflowError)
 """The errors that bad data can cause in a statement.
 
@@ -113,7 +111,7 @@ class Parser:
         return self._compiler_type(self._paths, self._functions, self._environment, is_strict=self._needs_names)
 
 
-def _all(texts: Iterable[str], parse: Callable[[str], T], kind: str) -> list[T]:
+def _all[T](texts: Iterable[str], parse: Callable[[str], T], kind: str) -> list[T]:
     found: list[T] = []
     problems: list[str] = []
     for text in texts:

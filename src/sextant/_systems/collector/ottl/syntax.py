@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +23,7 @@ class Segment:
     """One field of a path, with its index keys."""
 
     name: str
-    keys: "tuple[Node, ...]"
+    keys: tuple[Node, ...]
     offset: int
 
 
@@ -37,14 +36,14 @@ class Path:
         return ".".join(segment.name + "".join(f"[{_key(key)}]" for key in segment.keys) for segment in self.segments)
 
 
-def _key(key: "Node") -> str:
+def _key(key: Node) -> str:
     return str(key.value) if isinstance(key, Literal) else ""
 
 
 @dataclass(frozen=True, slots=True)
 class Argument:
     name: str
-    value: "Node"
+    value: Node
     offset: int
 
 
@@ -52,7 +51,7 @@ class Argument:
 class Call:
     function: str
     arguments: tuple[Argument, ...]
-    keys: "tuple[Node, ...]"
+    keys: tuple[Node, ...]
     offset: int
 
 
@@ -60,20 +59,20 @@ class Call:
 class Items:
     """A list literal."""
 
-    values: "tuple[Node, ...]"
+    values: tuple[Node, ...]
     offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    pairs: "tuple[tuple[Node, Node], ...]"
+    pairs: tuple[tuple[Node, Node], ...]
     offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class Lambda:
     parameters: tuple[str, ...]
-    body: "Node"
+    body: Node
     offset: int
 
 
@@ -82,16 +81,16 @@ class Arithmetic:
     """An arithmetic operation. ``left`` is None for a unary sign."""
 
     operator: str
-    left: "Node | None"
-    right: "Node"
+    left: Node | None
+    right: Node
     offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
     operator: str
-    left: "Node"
-    right: "Node"
+    left: Node
+    right: Node
     offset: int
 
 
@@ -100,11 +99,11 @@ class Logic:
     """A boolean operation. ``operator`` is ``and``, ``or`` or ``not``."""
 
     operator: str
-    operands: "tuple[Node, ...]"
+    operands: tuple[Node, ...]
     offset: int
 
 
-Node: TypeAlias = Literal | Symbol | Path | Call | Items | Mapping | Lambda | Arithmetic | Comparison | Logic
+type Node = Literal | Symbol | Path | Call | Items | Mapping | Lambda | Arithmetic | Comparison | Logic
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,14 +10,14 @@ import math
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue, KeyValueList
 
 from sextant._shared.foundation.formats.go.floats import format_json
 from sextant._systems.collector.ottl.errors import EvalError
 
-Value: TypeAlias = Any
+Value = Any
 MAX_DEPTH: Final = 30  # deeper values could not be decoded by their receiver
 _MESSAGE_LIST: Final = type(KeyValueList().values)
 SECOND: Final = 1_000_000_000
@@ -111,7 +111,7 @@ class Map:
         if len(kept) < len(self.pairs):
             self.replace(kept)
 
-    def replace(self, pairs: "list[KeyValue]") -> None:
+    def replace(self, pairs: list[KeyValue]) -> None:
         """Replace all entries with ``pairs``, which may come from this same map."""
         copies = KeyValueList(values=pairs).values
         del self.pairs[:]
@@ -170,7 +170,7 @@ def set_value(target: AnyValue, value: Value, depth: int = 0) -> None:
             raise EvalError(f"unsupported type {type_name(value)} for set operation")
 
 
-def _compound(value: "Map | Slice | dict[str, Value] | list[Value]", depth: int) -> AnyValue:
+def _compound(value: Map | Slice | dict[str, Value] | list[Value], depth: int) -> AnyValue:
     """Build a map or list value separately, since the source may be part of the target."""
     if depth > MAX_DEPTH:
         raise EvalError(f"value is nested deeper than {MAX_DEPTH} levels")

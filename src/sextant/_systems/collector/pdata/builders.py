@@ -18,7 +18,7 @@ from sextant._systems.collector.pdata.items import KINDS, Attributes, AttributeV
 from sextant._systems.collector.pdata.payload import MESSAGE_TYPES, Payload
 from sextant._systems.collector.pdata.signal import Signal
 
-Values = Mapping[str, AttributeValue] | None
+type Values = Mapping[str, AttributeValue] | None
 
 
 class _Builder:

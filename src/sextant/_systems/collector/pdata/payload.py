@@ -109,7 +109,7 @@ class Payload:
         self._is_lent = is_lent
 
     @classmethod
-    def of(cls, signal: Signal, message: Any, client: Client = NOBODY) -> "Payload":
+    def of(cls, signal: Signal, message: Any, client: Client = NOBODY) -> Payload:
         """Wrap a decoded message (``TracesData``, ``MetricsData``, ``LogsData`` or the request of OTLP's service).
 
         The message belongs to the payload from now on.
@@ -192,14 +192,14 @@ class Payload:
         self._resources = None
         return message
 
-    def replaced(self, message: Any) -> "Payload":
+    def replaced(self, message: Any) -> Payload:
         """Return a payload for a changed message, which comes from ``editable`` or ``editable_resources``, or is new.
 
         Pass the result on only once: the next component may reuse the same message.
         """
         return Payload(self.signal, None, self.client, message=message, is_lent=True)
 
-    def with_view(self, view: Any, counts: Sequence[int], remake: Callable[[], Any]) -> "Payload":
+    def with_view(self, view: Any, counts: Sequence[int], remake: Callable[[], Any]) -> Payload:
         """Return a payload for a ``wireplan`` view with these item ``counts``. It is encoded unless it is taken.
 
         ``remake`` makes the view again, in case the payload is needed after that.
@@ -215,16 +215,16 @@ class Payload:
         view, self._view = self._view, None
         return view
 
-    def with_client(self, client: Client) -> "Payload":
+    def with_client(self, client: Client) -> Payload:
         """Return the same telemetry with another client."""
         return Payload(self.signal, self.parts, client, counts=self._counts)
 
-    def shared(self) -> "Payload":
+    def shared(self) -> Payload:
         """Mark this payload as shared and return it. Its decoded messages are then never handed out for mutation."""
         self._is_shared = True
         return self
 
-    def retained(self) -> "Payload":
+    def retained(self) -> Payload:
         """Return this payload, whose ``parts`` from now on stay available even after its message is taken over."""
         self._is_lent = False
         return self

@@ -6,7 +6,7 @@ from sextant._systems.collector.component import Consumer
 from sextant._systems.collector.pdata.payload import Payload
 from sextant._systems.collector.pdata.signal import Level
 
-Count = Callable[[Payload], None]
+type Count = Callable[[Payload], None]
 
 
 class Link:
@@ -39,9 +39,9 @@ class Link:
             self.target = target.target
             self._count = count or target._count  # noqa: SLF001
 
-    def copy(self, other: "Link") -> None:
+    def copy(self, other: Link) -> None:
         """Redirect this link to the same target as ``other``."""
-        self.target, self.needs, self.mutates, self._count = other.target, other.needs, other.mutates, other._count  # noqa: SLF001
+        self.target, self.needs, self.mutates, self._count = other.target, other.needs, other.mutates, other._count
 
     def consume(self, payload: Payload) -> Awaitable[None]:
         target = self.target

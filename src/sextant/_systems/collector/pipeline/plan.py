@@ -7,12 +7,12 @@ pipeline has an entry point between its receivers and its first processor.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
-from typing import Literal, Protocol, TypeVar
+from typing import Literal, Protocol
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._systems.collector.pdata.signal import Signal
 
-NodeKind = Literal["receiver", "processor", "exporter", "connector"]
+type NodeKind = Literal["receiver", "processor", "exporter", "connector"]
 
 
 class PlanError(SextantError):
@@ -24,9 +24,6 @@ class PipelineName(Protocol):
 
     @property
     def signal(self) -> Signal: ...
-
-
-P = TypeVar("P", bound=PipelineName)
 
 
 class PipelineComponents(Protocol):
@@ -80,7 +77,7 @@ class Plan:
         return frozenset(self.pipelines[name] for name in names)
 
 
-def make_plan(
+def make_plan[P: PipelineName](
     pipelines: Mapping[P, PipelineComponents],
     connectors: Mapping[str, Callable[[Signal, Signal], bool]],
 ) -> Plan:

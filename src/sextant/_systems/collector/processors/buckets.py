@@ -17,7 +17,7 @@ class Buckets:
     counts: tuple[int, ...] = ()
 
     @classmethod
-    def of(cls, message: Any) -> "Buckets":
+    def of(cls, message: Any) -> Buckets:
         return cls(message.offset, tuple(message.bucket_counts))
 
     def write(self, message: Any) -> None:
@@ -28,14 +28,14 @@ class Buckets:
     def end(self) -> int:
         return self.offset + len(self.counts)
 
-    def trimmed(self) -> "Buckets":
+    def trimmed(self) -> Buckets:
         """Return a copy without leading and trailing empty buckets."""
         filled = [index for index, count in enumerate(self.counts) if count]
         if not filled:
             return Buckets()
         return Buckets(self.offset + filled[0], self.counts[filled[0] : filled[-1] + 1])
 
-    def coarser(self, steps: int) -> "Buckets":
+    def coarser(self, steps: int) -> Buckets:
         """Return the buckets with their scale reduced by ``steps``."""
         if not steps or not self.counts:
             return Buckets(self.offset >> steps, self.counts)
@@ -45,7 +45,7 @@ class Buckets:
             counts[(index >> steps) - first] += count
         return Buckets(first, tuple(counts))
 
-    def above(self, index: int) -> tuple[int, "Buckets"]:
+    def above(self, index: int) -> tuple[int, Buckets]:
         """Return the total count up to and including bucket ``index``, and the buckets above it."""
         cut = max(0, min(index + 1 - self.offset, len(self.counts)))
         return sum(self.counts[:cut]), Buckets(self.offset + cut, self.counts[cut:])

@@ -19,7 +19,7 @@ from sextant._systems.collector.wireplan.compiler import ROLES, PlanCompiler
 from sextant._systems.collector.wireplan.nodes import Junction, Matcher, Node, Not, TextMatches, node_of
 from sextant._systems.collector.wireplan.paths import Present
 
-Predicate = Callable[[Context], bool]
+type Predicate = Callable[[Context], bool]
 MatchType = Literal["strict", "regexp"]
 SPAN_KINDS: Final = tuple(f"SPAN_KIND_{name.upper()}" for name in KINDS)
 ITEM_CONTEXTS: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from sextant._shared.foundation.component import Component, Host
 from sextant._shared.foundation.concurrency.backoff import Backoff
@@ -18,10 +18,7 @@ class _Electable(Protocol):
     def k8s_leader_elector(self) -> str: ...
 
 
-C = TypeVar("C", bound=_Electable)
-
-
-def elected(
+def elected[C: _Electable](
     build: Callable[[C, Settings, Mapping[Signal, Consumer]], Component],
     config: C,
     settings: Settings,

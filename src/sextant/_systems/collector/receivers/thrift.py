@@ -11,7 +11,7 @@ from typing import Any, Final
 from sextant._shared.foundation.concurrency.timeslices import with_checkpoints
 from sextant._shared.wire.proto.codec import ProtoError, decode_varint
 
-Fields = dict[int, Any]
+type Fields = dict[int, Any]
 
 _DEEPEST: Final = 32
 _STOP, _TRUE, _BYTE, _DOUBLE, _I16, _I32, _I64, _STRING, _STRUCT, _MAP, _SET, _LIST = (

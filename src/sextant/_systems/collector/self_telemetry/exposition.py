@@ -52,7 +52,7 @@ def _name(key: str) -> str:
     return f"key_{name}" if name[:1].isdigit() else name
 
 
-def measure_process(instruments: Instruments, uptime: "Uptime") -> None:
+def measure_process(instruments: Instruments, uptime: Uptime) -> None:
     """Register the process metrics, under the Collector's names."""
     meter = instruments.meter()
     meter.gauge("otelcol_process_uptime", "Uptime of the process", "s", uptime)

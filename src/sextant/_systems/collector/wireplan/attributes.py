@@ -103,7 +103,7 @@ class Pair:
         value = self.get() if kind == _STRING or kind < 0 else None
         return value if isinstance(value, str) else None
 
-    def inner(self) -> "Attributes | None":
+    def inner(self) -> Attributes | None:
         """Return a copy of the value if it is a map that is still encoded, and has no fields but its entries."""
         if self.kind() != _KVLIST:
             return None
@@ -112,13 +112,13 @@ class Pair:
         inner = read_attributes(self.data, _VALUES, start, self.end)
         return inner if start == self.end or (inner.run_start == start and inner.run_end == self.end) else None
 
-    def opened(self) -> "Attributes | None":
+    def opened(self) -> Attributes | None:
         """Return the map itself, for reading, if ``inner`` would return a copy."""
         if self._opened is None:
             self._opened = self.inner()
         return self._opened
 
-    def editable(self) -> "Attributes | None":
+    def editable(self) -> Attributes | None:
         """Return the ``opened`` map for editing. An empty value becomes a map first."""
         if not self.kind():
             self._point_to(_EMPTY_MAP, 0, len(_EMPTY_MAP))
@@ -131,7 +131,7 @@ class Pair:
             self.set_inner(opened)
             self._opened = opened
 
-    def elements(self) -> "list[Pair] | None":
+    def elements(self) -> list[Pair] | None:
         """Return copies of a map's entries, or of a list's items with their positions as keys; None for a scalar."""
         self._store_opened()
         kind, data, offset, end = self.kind(), self.data, self.at, self.end
@@ -180,19 +180,19 @@ class Pair:
                 return
         set_value(self.decoded(), value)
 
-    def set_inner(self, inner: "Attributes") -> None:
+    def set_inner(self, inner: Attributes) -> None:
         """Set the map from ``inner``, if that has been changed."""
         if not inner.is_intact():
             out = BytesWriter()
             write_bytes(out, _KVLIST, inner.encoded())
             self._point_to(out.getvalue(), 0, len(out))
 
-    def copy_from(self, other: "Pair") -> None:
+    def copy_from(self, other: Pair) -> None:
         """Take a copy of another pair's value."""
         if other is self:
             return
         if self.message is None and other.message is None:
-            other._store_opened()  # noqa: SLF001
+            other._store_opened()
             self._point_to(other.data, other.at, other.end)
             self.cached = other.cached
         else:
@@ -431,9 +431,9 @@ class Attributes:
 
     # as a whole
 
-    def replace(self, other: "Attributes") -> None:
+    def replace(self, other: Attributes) -> None:
         """Replace all pairs with those of ``other``, which must not be used afterwards."""
-        self._data, self._tag, self._slots, self._pairs = other._data, other._tag, other._slots, other._pairs  # noqa: SLF001
+        self._data, self._tag, self._slots, self._pairs = other._data, other._tag, other._slots, other._pairs
         self._is_changed = True
 
     def encoded(self) -> bytes:
@@ -442,7 +442,7 @@ class Attributes:
         self.write(out, _VALUES)
         return out.getvalue()
 
-    def copy(self) -> "Attributes":
+    def copy(self) -> Attributes:
         data = self.encoded()
         return read_attributes(data, _VALUES, 0, len(data))
 

@@ -7,7 +7,7 @@ nodes; all the others, and every converter, are used as they are.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeGuard, TypeVar, cast
+from typing import Any, Final, TypeGuard, cast
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._systems.collector.ottl import signature, syntax
@@ -26,7 +26,6 @@ from sextant._systems.collector.wireplan import editors, nodes, paths, steps
 from sextant._systems.collector.wireplan.fields import ENCLOSING, field_node
 from sextant._systems.collector.wireplan.nodes import Node, node_of
 
-T = TypeVar("T")
 ROLES: Final = {
     "resource": nodes.RESOURCE,
     "scope": nodes.SCOPE,
@@ -374,7 +373,7 @@ class Planner:
     def _parser(self, context: str) -> Parser:
         return Parser(context, self._functions_for(context), self._environment, compiler=PlanCompiler)
 
-    def _parse_each(self, texts: list[str], parse: Callable[[str], T]) -> list[T]:
+    def _parse_each[T](self, texts: list[str], parse: Callable[[str], T]) -> list[T]:
         parsed: list[T] = []
         for text in texts:
             try:

@@ -13,7 +13,7 @@ from sextant._systems.collector.wireplan.paths import NIL, WholeMap
 
 _MAX_LINEAR_LOOKUPS: Final = 16
 """To look up more keys than this in a map, it is first indexed in a dict."""
-Replace = Callable[[Any, str], str | None]
+type Replace = Callable[[Any, str], str | None]
 
 
 def _encoded_map(node: Node, cursor: Cursor) -> Attributes | None:

@@ -41,7 +41,7 @@ _KINDS: Final = {
     FieldDescriptor.TYPE_BYTES: (paths.BINARY, 2),
 }
 """The node's kind and the wire type, by field type."""
-Derive = Callable[[Any], object]
+type Derive = Callable[[Any], object]
 
 
 def _enum_names(names: list[str]) -> Derive:

@@ -10,7 +10,7 @@ from sextant._systems.collector.wireplan.attributes import Attributes
 from sextant._systems.collector.wireplan.nodes import INNER, ITEM, RESOURCE, SCOPE, Cursor, Node, Predicate
 from sextant._systems.collector.wireplan.views import PayloadView, View
 
-Failed = Callable[[str, Exception], None]
+type Failed = Callable[[str, Exception], None]
 """Handles the error of the statement or condition with this text, according to the ``error_mode``."""
 _NO_VIEWS: Final[list[View]] = []
 

@@ -53,8 +53,8 @@ class Layout:
     def __init__(
         self,
         message_type: Any,
-        children: "tuple[str, Layout] | None" = None,
-        heads: "dict[str, Layout] | None" = None,
+        children: tuple[str, Layout] | None = None,
+        heads: dict[str, Layout] | None = None,
     ) -> None:
         self.message_type = message_type
         self.attributes_tag = _tag_of(message_type, "attributes")
@@ -214,7 +214,7 @@ class View:
         self._field_bitmap |= bitmap
         return content_start, content_end
 
-    def inner(self, tag: i64) -> "View":
+    def inner(self, tag: i64) -> View:
         """Return a singular message field, such as a span's status, for reading its scalar fields."""
         if self._field_bitmap and not self._field_bitmap >> ((tag >> 3) & 31) & 1:
             return View(self.layout, self.data, -1, 0, 0)
@@ -234,7 +234,7 @@ class View:
         write_string(out, tag, text)
         self.replace_field(tag, out.getvalue())
 
-    def settled(self) -> "View":
+    def settled(self) -> View:
         """Return this view, with any changes to its decoded message encoded, so that its scalar fields can be used."""
         if self.is_decoded:
             self._store_decoded()
@@ -314,7 +314,7 @@ class View:
             body = self._body = value_pair(data, start, end)
         return body
 
-    def head(self) -> "View":
+    def head(self) -> View:
         """Return the resource or the scope of a group, or the data of a metric that ``has_data``."""
         head = self._head
         if head is None:
@@ -341,7 +341,7 @@ class View:
                 count += 1
         return count
 
-    def children(self) -> "list[View]":
+    def children(self) -> list[View]:
         """Return the resources of a request, the scopes of a resource, a scope's items, a span's events and so on."""
         children = self._children
         if children is not None:
@@ -380,7 +380,7 @@ class View:
         """Return the number of a metric's data points."""
         return self.head().child_count() if self.has_data() else i64(0)
 
-    def add_child(self, data: bytes) -> "View":
+    def add_child(self, data: bytes) -> View:
         """Append an encoded message to the ``children``, and return its view."""
         layout = self.layout.child
         assert layout is not None
@@ -388,7 +388,7 @@ class View:
         self.children().append(child)
         return child
 
-    def keep_children(self, kept: "list[View]") -> None:
+    def keep_children(self, kept: list[View]) -> None:
         if len(kept) < len(self.children()):
             self._children = kept
             self._has_lost_children = True

@@ -49,7 +49,7 @@ class _Group:
         self.out = BytesWriter()
         self.children: dict[object, _Group] = {}
 
-    def child(self, level: _Level) -> "_Group":
+    def child(self, level: _Level) -> _Group:
         child = self.children.get(level.identity)
         if child is None:
             child = self.children[level.identity] = _Group(level.tag)

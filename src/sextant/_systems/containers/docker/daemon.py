@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from sextant._shared.foundation.concurrency.tasks import TaskSet
 from sextant._shared.kube.client.cache.factory import InformerFactory
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from sextant._systems.containers.runtime.plugins.builtin import Metadata, Pods
 
 logger = logging.getLogger("sextant.docker")
-Result = TypeVar("Result")
 
 
 class Daemon:
@@ -53,7 +52,7 @@ class Daemon:
         """Run a task until the engine closes. Its failure is logged, and leaves the node running."""
         self._tasks.spawn(work, name=name)
 
-    async def shield(self, work: Coroutine[Any, Any, Result]) -> Result:
+    async def shield[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         """Return the result of ``work``, which goes on if the caller is cancelled."""
         return await asyncio.shield(self._tasks.create(work, name="request"))
 

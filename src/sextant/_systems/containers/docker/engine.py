@@ -49,7 +49,7 @@ class Engine:
         if (state_directory(self.daemon) / "run").exists():
             self.daemon.spawn((await self.relay()).buildkit.recover(), "clean up after BuildKit")
 
-    async def relay(self) -> "buildkit_relay.Relay":
+    async def relay(self) -> buildkit_relay.Relay:
         """Return the way to BuildKit, which is loaded and listens from its first use."""
         async with self._relay_loading:
             if self._relay is None:

@@ -6,7 +6,6 @@ reads them once, and then works from memory.
 
 import base64
 import hashlib
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -21,8 +20,6 @@ from sextant._systems.containers.runtime.system.keyed_lock import KeyedLocks
 NAMESPACE = ENGINE_NAMESPACE
 _RECORD_TYPE = "sextant.dev/docker-record.v1"
 _MAX_RECORD_BYTES = 1 << 20
-
-Record = TypeVar("Record")
 
 
 async def create_namespace(client: RestClient) -> None:
@@ -40,7 +37,7 @@ async def create_object(client: RestClient, resource: ResourceType, obj: JSONObj
     return await client.create(resource, obj, NAMESPACE)
 
 
-class Records(Generic[Record]):
+class Records[Record]:
     """The stored records of one ``kind``, such as ``container``, each under a key of any form."""
 
     def __init__(self, client: RestClient, kind: str, record_type: type[Record]) -> None:

@@ -139,7 +139,7 @@ class EngineServer:
     async def _handle_owner(self, request: Request) -> Reply:
         return await self._handle(dispatch.ROUTES, request)
 
-    async def _handle(self, routes: "Sequence[Route]", request: Request) -> Reply:
+    async def _handle(self, routes: Sequence[Route], request: Request) -> Reply:
         try:
             await self._load()
         except (SextantError, TransportError, OSError) as error:

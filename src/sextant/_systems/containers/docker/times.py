@@ -16,7 +16,7 @@ _UNIX_TIME = re.compile(r"([-+]?[0-9]{1,19})(?:\.([0-9]{1,9})[0-9]*)?")
 _DATE_BEFORE_ZONE = re.compile(r"\A[0-9]{4}-[0-9]{2}-[0-9]{2}(?=[-+Z])")
 
 
-def nanoseconds_now(clock: "Clock") -> int:
+def nanoseconds_now(clock: Clock) -> int:
     return int(clock.now() * SECOND)
 
 

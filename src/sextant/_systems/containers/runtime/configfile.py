@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.config import ConfigError
 from sextant._shared.foundation.files import presence
@@ -18,8 +18,6 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._systems.containers.runtime.config import HandlerConfig, RuntimeConfig
 from sextant._systems.containers.runtime.config_forms import version1
 from sextant._systems.containers.runtime.without_effect import explained, is_refused
-
-T = TypeVar("T")
 
 CRI_SECTIONS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.images")
 _RUNC_TYPES = ("", "io.containerd.runc.v2", "io.containerd.runc.v1")
@@ -145,7 +143,7 @@ def _configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     return config
 
 
-def take(table: JSONObject, path: str, default: T) -> T:
+def take[T](table: JSONObject, path: str, default: T) -> T:
     """Remove and return the value at a dotted ``path`` of a TOML table, or ``default`` if it is missing.
 
     Raises:

@@ -174,7 +174,7 @@ class UsersAndRoles:
         return orjson.dumps(document)
 
     @classmethod
-    def load(cls, data: bytes) -> "UsersAndRoles":
+    def load(cls, data: bytes) -> UsersAndRoles:
         document: dict[str, Any] = orjson.loads(data)
         return cls(
             document["enabled"],

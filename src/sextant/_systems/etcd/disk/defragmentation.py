@@ -37,7 +37,7 @@ class SegmentView(NamedTuple):
 
     segment: Segment
     size: int
-    needed: "array[int]"
+    needed: array[int]
     """The size of each of the segment's rows, in order; 0 for an obsolete row."""
     forgets: int
 

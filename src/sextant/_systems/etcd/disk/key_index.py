@@ -48,7 +48,7 @@ class KeyIndex:
         return found, count
 
 
-def _last_change(changes: "array[int]", revision: int) -> int:
+def _last_change(changes: array[int], revision: int) -> int:
     """Return a key's last change up to ``revision``, or a deletion if there is none.
 
     One revision may change a key twice, so the entries are sorted only by their revisions.

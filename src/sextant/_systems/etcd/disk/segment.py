@@ -60,7 +60,7 @@ class Header(NamedTuple):
     Earlier segments must have ``swept`` at least this high.
     """
 
-    def has_replaced(self, later: "Header") -> bool:
+    def has_replaced(self, later: Header) -> bool:
         """Whether this segment replaces the segment with the header ``later``, because a merge has combined them."""
         return self.store == later.store and self.first < later.first < self.next
 
@@ -187,11 +187,11 @@ class Segment:
         from_end = bisect_right(self._rows, stored) - at
         return stored if from_end > len(subs) else row_id(revision_of(stored), subs[-from_end])
 
-    def needed(self) -> "array[int]":
+    def needed(self) -> array[int]:
         """Return the size of each of the segment's rows, in order; 0 for an obsolete row."""
         return self._sizes[:]
 
-    def dropped(self, needed: "array[int]", start: int = 0) -> list[int]:
+    def dropped(self, needed: array[int], start: int = 0) -> list[int]:
         """Return the sorted ids of the segment's obsolete rows.
 
         ``needed`` holds the size of each of the segment's rows from the index ``start`` on, with 0 for an obsolete one.

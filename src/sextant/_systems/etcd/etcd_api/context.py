@@ -17,8 +17,8 @@ from sextant._systems.etcd.transaction import writes_of
 from sextant._systems.etcd.validation import MAX_REQUEST_BYTES
 
 RAFT_TERM = 1
-Answer = Fields | Reply
-Unary = Callable[[Caller, Fields], Awaitable[Answer]]
+type Answer = Fields | Reply
+type Unary = Callable[[Caller, Fields], Awaitable[Answer]]
 
 
 @dataclass(slots=True)
@@ -37,7 +37,7 @@ class ApiContext:
     peer_urls: list[str] = field(default_factory=list)
 
     @classmethod
-    def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "ApiContext":
+    def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> ApiContext:
         """Create the API context for a started engine, loading its stored users and roles.
 
         ``token_seconds`` is the lifetime of auth tokens.

@@ -39,7 +39,7 @@ class _Chunks:
         self.queue.append(parts)
         self.size += sum(map(len, parts))
 
-    def extend(self, other: "_Chunks") -> None:
+    def extend(self, other: _Chunks) -> None:
         self.queue += other.queue
         self.size += other.size
 

@@ -121,7 +121,7 @@ class WatchService:
         self._api = api
         self._encode = EventEncoder(api.headers)
 
-    def open(self, call: StreamCall, caller: Caller) -> "WatchStream":
+    def open(self, call: StreamCall, caller: Caller) -> WatchStream:
         return WatchStream(self._api, call, caller, self._encode)
 
 

@@ -1,6 +1,6 @@
 """The etcd client's key-value operations."""
 
-from typing import TypeVar, overload
+from typing import overload
 
 from sextant._shared.wire.proto.codec import Fields
 from sextant._systems.etcd.engine import (
@@ -128,10 +128,7 @@ def id_of(lease: Lease | int) -> int:
     return lease.id if isinstance(lease, Lease) else lease
 
 
-R = TypeVar("R")
-
-
-def _typed(kind: type[R], reply: object) -> R:
+def _typed[R](kind: type[R], reply: object) -> R:
     assert isinstance(reply, kind)
     return reply
 

@@ -2,9 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar
-
-R = TypeVar("R")
+from typing import Any, Protocol
 
 _UNFINISHED: set[asyncio.Task[Any]] = set()
 
@@ -15,7 +13,7 @@ class Spawn(Protocol):
     def __call__(self, coro: Coroutine[Any, Any, None], *, name: str) -> None: ...
 
 
-async def finish(work: Coroutine[Any, Any, R], undo: Callable[[], Coroutine[Any, Any, None]] | None = None) -> R:
+async def finish[R](work: Coroutine[Any, Any, R], undo: Callable[[], Coroutine[Any, Any, None]] | None = None) -> R:
     """Await ``work`` and return its result. If the caller is cancelled, ``work`` still runs to its end.
 
     This matters because other clients may be waiting for a lock that ``work`` releases. After a cancellation, ``undo``,
@@ -36,7 +34,7 @@ async def _undo(task: asyncio.Task[Any], undo: Callable[[], Coroutine[Any, Any, 
         await undo()
 
 
-def _begin(work: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
+def _begin[R](work: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
     task = asyncio.get_running_loop().create_task(work)
     _UNFINISHED.add(task)
     task.add_done_callback(_UNFINISHED.discard)

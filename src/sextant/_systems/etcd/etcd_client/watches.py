@@ -53,7 +53,7 @@ _LOGGER = logging.getLogger("sextant.store.client")
 class ClientWatch:
     """A watch opened by the etcd client. One task reads it, with ``next`` or ``async for``."""
 
-    def __init__(self, session: "WatchSession", watch_id: int, request: WatchRequest) -> None:
+    def __init__(self, session: WatchSession, watch_id: int, request: WatchRequest) -> None:
         self._session = session
         self.id = watch_id
         self.request = request

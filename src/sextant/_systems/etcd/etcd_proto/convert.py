@@ -2,7 +2,7 @@
 
 import dataclasses
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._shared.wire.proto.codec import Fields, ProtoError
 from sextant._systems.etcd.engine import (
@@ -27,8 +27,7 @@ from sextant._systems.etcd.engine import (
 )
 from sextant._systems.etcd.errors import Reason, RefusedError
 
-E = TypeVar("E", bound=Enum)
-Reply = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
+type Reply = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
 
 NOPUT: Final = 0
 NODELETE: Final = 1
@@ -121,7 +120,7 @@ def _operation(fields: Fields) -> Operation:
     raise RefusedError(Reason.KEY_NOT_FOUND)
 
 
-def _member(kind: type[E], number: int) -> E:
+def _member[E: Enum](kind: type[E], number: int) -> E:
     try:
         return kind(number)
     except ValueError:

@@ -27,7 +27,7 @@ DNS_NAMESPACE, DNS_SERVICE = "kube-system", "kube-dns"
 _RUNTIME_CLASSES = ("node.k8s.io", "runtimeclasses")
 _LABELS = {"component": "apiserver", "provider": "kubernetes"}
 # Puts into the live object what is missing of the wished one; returns whether anything was.
-Repair = Callable[[JSONObject, JSONObject], bool]
+type Repair = Callable[[JSONObject, JSONObject], bool]
 
 _log = logging.getLogger("sextant.apiserver")
 

@@ -1,13 +1,11 @@
 """Loading of kube-apiserver's configuration files. Unknown keys are errors, so a typo cannot disable a protection."""
 
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from sextant._shared.foundation.config import ConfigError, read_mapping
-
-Shape = TypeVar("Shape")
 
 
 class Section(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
@@ -21,7 +19,7 @@ class ConfigFile(Section, kw_only=True):
     kind: str = ""
 
 
-def read_config_file(file: Path, kind: str, shape: type[Shape]) -> Shape:
+def read_config_file[Shape](file: Path, kind: str, shape: type[Shape]) -> Shape:
     """Load a configuration file whose ``kind`` field must equal ``kind``, and decode it into the struct ``shape``.
 
     Raises:
@@ -34,7 +32,7 @@ def read_config_file(file: Path, kind: str, shape: type[Shape]) -> Shape:
     return read_section(document, shape, str(file))
 
 
-def read_section(document: Any, shape: type[Shape], place: str) -> Shape:
+def read_section[Shape](document: Any, shape: type[Shape], place: str) -> Shape:
     try:
         return msgspec.convert(document, shape)
     except msgspec.ValidationError as error:

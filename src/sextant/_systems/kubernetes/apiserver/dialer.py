@@ -25,7 +25,7 @@ class ServiceEndpoint:
     pod: str = ""
 
 
-EndpointSource = Callable[[], Awaitable[list[ServiceEndpoint]]]
+type EndpointSource = Callable[[], Awaitable[list[ServiceEndpoint]]]
 """Returns a Service's current endpoints, at least one, in the order in which to try them."""
 
 

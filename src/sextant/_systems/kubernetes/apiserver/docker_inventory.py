@@ -7,7 +7,6 @@ stand for it: pods for containers, claims for volumes, and Nodes for images, whi
 import asyncio
 import re
 from http import HTTPStatus
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -50,9 +49,6 @@ _WORK_SECONDS = 50.0
 """For counting files and for stopping a container. The whole request has a minute."""
 _ID = re.compile(r"[0-9a-f]{64}")
 _CLAIMS, _VOLUMES = "persistentvolumeclaims", "persistentvolumes"
-
-Report = TypeVar("Report")
-Used = TypeVar("Used", Volume, Image)
 
 
 class _Rights:
@@ -157,7 +153,9 @@ class DockerInventoryHandler:
         if response.status != HTTPStatus.OK:
             raise failure(409, "Conflict", response.body.decode(errors="replace").strip())
 
-    async def _ask_all(self, subject: str, report: type[Report], seconds: float) -> tuple[dict[str, Report], list[str]]:
+    async def _ask_all[Report](
+        self, subject: str, report: type[Report], seconds: float
+    ) -> tuple[dict[str, Report], list[str]]:
         """Return the reports by node, and a sentence about each node whose report is missing."""
         registered = self._server.registry.any_version("", "nodes")
         nodes = list(filter(_is_real, (await registered.store.list())["items"])) if registered else []
@@ -170,7 +168,9 @@ class DockerInventoryHandler:
                 reports[node] = answer
         return reports, gaps
 
-    async def _ask(self, node: JSONObject, subject: str, report: type[Report], seconds: float) -> Report | str | None:
+    async def _ask[Report](
+        self, node: JSONObject, subject: str, report: type[Report], seconds: float
+    ) -> Report | str | None:
         """Return a node's report, or why there is none, or None if it has nothing to report."""
         conditions = (node.get("status") or {}).get("conditions") or ()
         if any((one.get("type"), one.get("status")) == ("Ready", "Unknown") for one in conditions):
@@ -208,6 +208,6 @@ def _without_recorded_paths(container: Container) -> Container:
     return replace(container, mounts=mounts)
 
 
-async def _with_known_users(used: Used, rights: _Rights) -> Used:
+async def _with_known_users[Used: (Volume, Image)](used: Used, rights: _Rights) -> Used:
     known = [user for user in used.users if await rights.has("list", "pods", user.namespace)]
     return replace(used, users=known, hidden_users=len(used.users) - len(known))

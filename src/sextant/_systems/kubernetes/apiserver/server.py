@@ -91,7 +91,7 @@ class ApiServer:
         *,
         authenticators: Sequence[Authenticator] = (),
         authorizer: Authorizer | None = None,
-        extensions: Sequence["Extension"] = (),
+        extensions: Sequence[Extension] = (),
     ) -> None:
         self.engine = engine
         self.config = config or ApiServerConfig()
@@ -183,7 +183,7 @@ class ApiServer:
         """Authorize with the current authorizer, which extensions may replace."""
         return await self.chain.authorizer.authorize(attributes)
 
-    def _dispatcher(self, environment: HandlerDependencies) -> "ApiHandler":
+    def _dispatcher(self, environment: HandlerDependencies) -> ApiHandler:
         dispatch: ApiHandler = Dispatcher(self.registry, self.routes, environment, self.config.min_watch_seconds)
         if self.emulation:
             filters = import_module("sextant._systems.kubernetes.apiserver.emulation")
@@ -225,4 +225,4 @@ class ApiServer:
         }
 
 
-Extension = Callable[[ApiServer], Awaitable[None]]
+type Extension = Callable[[ApiServer], Awaitable[None]]

@@ -35,7 +35,7 @@ from sextant._systems.kubernetes.controllers.node_names import (
     take_back,
 )
 
-Check = Callable[[x509.CertificateSigningRequest, set[str]], str]
+type Check = Callable[[x509.CertificateSigningRequest, set[str]], str]
 
 LONGEST_SECONDS = 365 * 86400
 SHORTEST_SECONDS = 600
@@ -54,7 +54,7 @@ class Authority:
     key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
     @classmethod
-    def read(cls, certificate_file: str, key_file: str) -> "Authority":
+    def read(cls, certificate_file: str, key_file: str) -> Authority:
         """Load the CA, using the first certificate of a bundle.
 
         Raises:

@@ -3,7 +3,7 @@
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import rfc3339
 
-Conditions = list[JSONObject]
+type Conditions = list[JSONObject]
 
 
 def find(conditions: Conditions | None, kind: str) -> JSONObject | None:

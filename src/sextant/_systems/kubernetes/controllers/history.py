@@ -22,7 +22,7 @@ from sextant._systems.kubernetes.controllers.ownership import (
 )
 from sextant._systems.kubernetes.controllers.selectors import selector_of
 
-Revisions = list[JSONObject]
+type Revisions = list[JSONObject]
 
 HASH_LABEL = "controller-revision-hash"
 # What upstream calls the hash on the revisions of stateful sets, whose pods carry the revision's whole name.

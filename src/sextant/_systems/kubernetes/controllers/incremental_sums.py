@@ -2,13 +2,9 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Mapping
-from typing import Generic, TypeVar
-
-Part = TypeVar("Part", bound=Hashable)
-Name = TypeVar("Name", bound=Hashable)
 
 
-class IncrementalSum(Generic[Part, Name]):
+class IncrementalSum[Part: Hashable, Name: Hashable]:
     """A sum of per-part counters that is updated one part at a time.
 
     ``total`` adds up the last value ``put`` for each part and omits zeros. ``stale`` holds the parts to recount.

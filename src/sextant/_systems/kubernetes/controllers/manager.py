@@ -18,8 +18,8 @@ from sextant._systems.kubernetes.controllers.context import Controller, Controll
 
 COMPONENT_NAME = "kube-controller-manager"
 
-ClientAs = Callable[[str], RestClient]
-Constructor = Callable[[ControllerContext], Controller]
+type ClientAs = Callable[[str], RestClient]
+type Constructor = Callable[[ControllerContext], Controller]
 
 
 class UnknownControllerError(SextantError):

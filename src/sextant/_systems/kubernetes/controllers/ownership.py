@@ -17,7 +17,7 @@ from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.response_status import is_not_found
 from sextant._shared.kube.client.rest import STRATEGIC_PATCH, RestClient
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 CONTROLLER_INDEX = "controller"
 

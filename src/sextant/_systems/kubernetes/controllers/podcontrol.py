@@ -5,7 +5,7 @@ Upstream counterpart: ``RealPodControl`` and the expectations in ``pkg/controlle
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import controller_of, key_of, labels
@@ -27,8 +27,6 @@ from sextant._systems.kubernetes.controllers.ownership import (
 )
 from sextant._systems.kubernetes.controllers.selectors import SelectorIndex, selector_of
 from sextant._systems.kubernetes.controllers.slow_start import slow_start
-
-T = TypeVar("T")
 
 
 class OwnedPods(NamedTuple):
@@ -81,7 +79,7 @@ class PodControl:
         is_current = self._expectations.satisfied(_uid(owner))
         return OwnedPods(await self._ref_manager.claim(owner, selector_of(owner), found), is_current)
 
-    async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
+    async def create[T](self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
         """Create one pod, ``make(item)``, for each item of ``places``, in slow-start batches of 1, 2, 4 and so on.
 
         The first failure stops further batches and is raised.

@@ -20,7 +20,7 @@ from sextant._systems.kubernetes.controllers.nodes.lifecycle import NODE_INDEX, 
 
 logger = logging.getLogger("sextant.controllers.podgc")
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 CHECK_SECONDS = 20.0
 QUARANTINE_SECONDS = 40.0

@@ -9,7 +9,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import annotations, parse_rfc3339
 from sextant._systems.kubernetes.controllers import conditions
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 

@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.controllers.ownership import (
 from sextant._systems.kubernetes.controllers.podcontrol import PodControl, pod_of
 from sextant._systems.kubernetes.controllers.selectors import selector_of
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 BURST = 500
 

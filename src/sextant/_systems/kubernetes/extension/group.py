@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,13 +34,11 @@ class Call:
     body: bytes
 
 
-Kind = TypeVar("Kind", bound=Object)
-Function = TypeVar("Function", bound=Callable[..., Any])
-Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
+type Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
 
 
 @dataclass(slots=True)
-class Source(Generic[Kind]):
+class Source[Kind: Object]:
     """The handler functions of one resource of an extension API group.
 
     They may be coroutine functions; plain functions run in a thread.
@@ -57,17 +55,19 @@ class Source(Generic[Kind]):
     deleter: Callable[[Kind], Any] | None = None
     subresources: dict[str, dict[str, Callable[[Kind, Call], Any]]] = field(default_factory=dict)
 
-    def save(self, function: Function) -> Function:
+    def save[Function: Callable[..., Any]](self, function: Function) -> Function:
         """Register the handler of create, update, patch and apply. It receives the validated object."""
         self.saver = function
         return function
 
-    def delete(self, function: Function) -> Function:
+    def delete[Function: Callable[..., Any]](self, function: Function) -> Function:
         """Register the handler of delete. It receives the object."""
         self.deleter = function
         return function
 
-    def subresource(self, name: str, method: str = "GET") -> Callable[[Function], Function]:
+    def subresource[Function: Callable[..., Any]](
+        self, name: str, method: str = "GET"
+    ) -> Callable[[Function], Function]:
         """Decorator that registers ``function(obj, call)`` for the subresource ``name`` and the HTTP ``method``.
 
         The function receives the object and the Call, and returns text, bytes, or anything that encodes as JSON.
@@ -97,7 +97,7 @@ class ApiGroup:
     version: str = "v1"
     sources: list[Source[Any]] = field(default_factory=list)
 
-    def resource(
+    def resource[Kind: Object](
         self,
         kind: type[Kind],
         *,

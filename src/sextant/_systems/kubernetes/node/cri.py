@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -24,7 +24,6 @@ from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePo
 
 __all__ = ["IMAGES", "PULL_SECONDS", "RUNTIME", "CRIClient", "CRIError", "channel_to"]
 
-T = TypeVar("T")
 
 POD_NAME = "io.kubernetes.pod.name"
 POD_NAMESPACE = "io.kubernetes.pod.namespace"
@@ -227,7 +226,7 @@ class CRIClient:
         return container_of(item, reply.get("status") or {})
 
 
-async def _present(question: Awaitable[T]) -> T | None:
+async def _present[T](question: Awaitable[T]) -> T | None:
     """Await a CRI call; return None on NOT_FOUND, which means the object was removed since it was listed."""
     try:
         return await question

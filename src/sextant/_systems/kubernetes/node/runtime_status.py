@@ -97,13 +97,13 @@ class RuntimePodStatus:
         for runs in self.containers.values():
             yield from runs
 
-    def with_unhealthy(self, ids: Collection[str]) -> "RuntimePodStatus":
+    def with_unhealthy(self, ids: Collection[str]) -> RuntimePodStatus:
         return self._with(ids, was_unhealthy=True)
 
-    def with_outdated(self, ids: Collection[str]) -> "RuntimePodStatus":
+    def with_outdated(self, ids: Collection[str]) -> RuntimePodStatus:
         return self._with(ids, was_outdated=True)
 
-    def _with(self, ids: Collection[str], **marks: Any) -> "RuntimePodStatus":
+    def _with(self, ids: Collection[str], **marks: Any) -> RuntimePodStatus:
         containers = {
             name: tuple(replace(run, **marks) if run.id in ids else run for run in runs)
             for name, runs in self.containers.items()

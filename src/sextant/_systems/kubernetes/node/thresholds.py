@@ -43,7 +43,7 @@ class Amount:
     ceiling: int = 0
 
     @classmethod
-    def parse(cls, text: str) -> "Amount":
+    def parse(cls, text: str) -> Amount:
         """Parse a quantity such as ``500Mi`` or a percentage such as ``10%``.
 
         Raises:

@@ -14,8 +14,8 @@ from sextant._systems.kubernetes.scheduler.framework import FilterPlugin, Plugin
 from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
 from sextant._systems.kubernetes.scheduler.thirdparty import as_plugins
 
-TieBreak = Callable[[int], int]
-Nominated = Mapping[str, Mapping[str, PodInfo]]
+type TieBreak = Callable[[int], int]
+type Nominated = Mapping[str, Mapping[str, PodInfo]]
 """The nominated pods, for which preemption is freeing resources, by node and UID."""
 NOBODY: Nominated = MappingProxyType({})
 

@@ -1,7 +1,5 @@
 """What a parsed pod carries about devices: the names of its claims, and which nodes can serve them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple

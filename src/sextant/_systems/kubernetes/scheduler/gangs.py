@@ -20,7 +20,7 @@ class PodGroup(NamedTuple):
     leaves_together: bool = False
 
     @classmethod
-    def of(cls, document: JSONMapping) -> "PodGroup":
+    def of(cls, document: JSONMapping) -> PodGroup:
         spec = document["spec"]
         topology = (spec.get("schedulingConstraints") or {}).get("topology")
         gang = spec["schedulingPolicy"].get("gang")

@@ -48,7 +48,7 @@ class HostPort:
     protocol: str
     port: int
 
-    def conflicts(self, other: "HostPort") -> bool:
+    def conflicts(self, other: HostPort) -> bool:
         """Whether two host ports conflict: same port and protocol, and equal or wildcard host IPs."""
         if (self.port, self.protocol) != (other.port, other.protocol):
             return False
@@ -122,7 +122,7 @@ class PodInfo:
         return self.labels, self.requests, self.nonzero, self.is_leaving, self.volumes.attached, self.fields
 
     @classmethod
-    def of(cls, pod: JSONMapping, paths: Iterable[str] = ()) -> "PodInfo":
+    def of(cls, pod: JSONMapping, paths: Iterable[str] = ()) -> PodInfo:
         meta, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
         namespace, labels = meta.get("namespace", ""), meta.get("labels") or {}
         affinity = spec.get("affinity") or {}

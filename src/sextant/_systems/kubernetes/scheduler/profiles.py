@@ -40,7 +40,7 @@ _HOOKS: Mapping[Point, tuple[str, ...]] = {
 _FOLLOWS: Mapping[Point, Point] = {"preFilter": "filter", "preScore": "score"}
 _BY_NAME = {plugin.name: plugin for plugin in BUILT_IN}
 
-PluginFactory = Factory[Any, Any]
+type PluginFactory = Factory[Any, Any]
 
 _log = logging.getLogger("sextant.scheduler")
 

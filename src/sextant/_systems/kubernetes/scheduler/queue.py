@@ -20,8 +20,8 @@ INITIAL_BACKOFF_SECONDS = 1.0
 MAX_BACKOFF_SECONDS = 10.0
 LEFTOVER_SECONDS = 300.0
 
-EventsByPlugin = Mapping[str, frozenset[str]]
-Hint = Callable[[str, PodInfo], bool]
+type EventsByPlugin = Mapping[str, frozenset[str]]
+type Hint = Callable[[str, PodInfo], bool]
 """A queueing hint: given a plug-in's name and a pod, whether the event warrants a retry."""
 
 HELPFUL_EVENTS: dict[str, frozenset[str]] = {plugin.name: plugin.events for plugin in BUILT_IN}

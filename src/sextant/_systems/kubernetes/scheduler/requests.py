@@ -13,7 +13,7 @@ DEFAULT_MILLI_CPU = 100
 DEFAULT_MEMORY = 200 * 1024 * 1024
 _DEFAULTS = {"cpu": DEFAULT_MILLI_CPU, "memory": DEFAULT_MEMORY}
 
-Amounts = dict[str, int]
+type Amounts = dict[str, int]
 
 
 @lru_cache(maxsize=4096)

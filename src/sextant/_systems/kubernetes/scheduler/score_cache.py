@@ -68,7 +68,7 @@ class ScoreCache:
         chosen = best_slot(ranking.total(pod, found.feasible), found.feasible, tie_break)
         return Decision(columns.node(chosen).name, columns.node_count, count)
 
-    def _ranking(self, pod: PodInfo) -> "_Ranking":
+    def _ranking(self, pod: PodInfo) -> _Ranking:
         key = (pod.template, pod.siblings)
         ranking = self._kept.pop(key, None)
         if ranking is None or ranking.version != self._columns.version:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from sextant._shared.foundation.formats.jsonio import JSONMapping
 from sextant._systems.kubernetes.scheduler.selectors import NodeTerm
 
-Place = tuple[NodeTerm, ...] | None
+type Place = tuple[NodeTerm, ...] | None
 """Node selector terms, of which one must match. None matches all nodes."""
 
 

@@ -13,7 +13,7 @@ from sextant._systems.mesh.xds.documents import document_of
 from sextant._systems.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET, Resource
 
 SERVICES: Final = {"CDS": CLUSTER, "LDS": LISTENER, "EDS": ENDPOINTS, "RDS": ROUTES, "SDS": SECRET}
-Rows = Iterator[Sequence[object]]
+type Rows = Iterator[Sequence[object]]
 
 
 def public_document(resource: Resource) -> JSONObject:

@@ -36,9 +36,9 @@ _LEVELS: Final = (*_OF_ROUTES, "LISTENER", "LISTENER_FILTER", "FILTER_CHAIN", "N
 _VIRTUAL_LISTENERS: Final = ("virtualInbound", "virtualOutbound")
 PatchRef = tuple[Config, int]
 """An EnvoyFilter, and the index of one of its ``configPatches``."""
-OwnPorts = tuple[tuple[str, int, int], ...]
+type OwnPorts = tuple[tuple[str, int, int], ...]
 """The host, port and target port of the services that select a proxy."""
-_Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
+type _Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
 """A list that a patch modifies, and a predicate for the items that it matches."""
 
 

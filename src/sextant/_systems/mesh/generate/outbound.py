@@ -52,7 +52,7 @@ class _Socket(NamedTuple):
     is_bound: bool = False
 
 
-_Claim = tuple[_Socket, str | Forwarding]
+type _Claim = tuple[_Socket, str | Forwarding]
 """An outbound listen address with its handler: the name of an HTTP route configuration, or a TCP route."""
 
 

@@ -74,7 +74,7 @@ _OTHER_PRIORITY: Final = extension(
     "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", **PreviousPrioritiesConfig(update_frequency=2)
 )
 _CLAIM: Final = "@request.auth.claims"
-_Headers = Sequence[tuple[str, str]]
+type _Headers = Sequence[tuple[str, str]]
 _HOST_HEADERS: Final = ("host", ":authority")
 
 

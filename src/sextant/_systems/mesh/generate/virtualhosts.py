@@ -38,7 +38,7 @@ from sextant._systems.mesh.xds.documents import document_of, message, resource
 from sextant._systems.mesh.xds.resources import Resource
 
 HTTP_PROXY: Final = "http_proxy"
-VirtualHost = tuple[Sequence[str], Message]
+type VirtualHost = tuple[Sequence[str], Message]
 """A virtual host's domains, and its encoded protobuf message."""
 
 

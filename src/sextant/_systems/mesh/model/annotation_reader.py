@@ -2,11 +2,10 @@
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._systems.mesh.model.snippets import parse_snippet
 
-T = TypeVar("T")
 NGINX_PREFIX: Final = "nginx.ingress.kubernetes.io/"
 _OTHER_PREFIXES: Final = (
     *("ingress.kubernetes.io/", "nginx.org/", "nginx.com/", "traefik.ingress.kubernetes.io/", "konghq.com/"),
@@ -49,7 +48,7 @@ class AnnotationReader:
         self.unenforced: list[str] = []
         self.closes_hosts = False
 
-    def read(self, name: str, parse: Callable[[str], T], default: T) -> T:
+    def read[T](self, name: str, parse: Callable[[str], T], default: T) -> T:
         key = NGINX_PREFIX + name
         self._unread.discard(key)
         if not (text := str(self._annotations.get(key, "")).strip()) and not (

@@ -13,7 +13,7 @@ from sextant._systems.mesh.model.ingress_annotations import annotations_of
 from sextant._systems.mesh.model.ingress_paths import IngressPath, default_path, paths_of
 from sextant._systems.mesh.model.push_context import World
 
-_Place = tuple[str, str, bool]
+type _Place = tuple[str, str, bool]
 _Rule = tuple[Config, IngressPath]
 
 

@@ -7,12 +7,11 @@ change propagates no further.
 
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from sextant._shared.foundation.errors import SextantError
 
-F = TypeVar("F", bound=Callable[..., Any])
-Key = tuple[Any, ...]
+type Key = tuple[Any, ...]
 
 
 class _Node:
@@ -154,7 +153,7 @@ class Graph:
             node.value, node.changed_at = value, self.revision
 
 
-def derived(function: F) -> F:
+def derived[F: Callable[..., Any]](function: F) -> F:
     """Decorator that memoizes a pure function of a graph and hashable positional arguments in that graph."""
 
     @wraps(function)

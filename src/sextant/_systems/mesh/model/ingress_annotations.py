@@ -6,7 +6,7 @@ Every value is validated here, so that none can make Envoy reject a route config
 import re
 from dataclasses import dataclass, replace
 from ipaddress import ip_network
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from sextant._systems.mesh.model.annotation_reader import NGINX_PREFIX, TOKEN, URL_TEXT, AnnotationReader
 from sextant._systems.mesh.model.auth_annotations import ExternalAuth, read_external_auth
@@ -17,7 +17,6 @@ from sextant._systems.mesh.model.ingress import is_nginx_class
 from sextant._systems.mesh.model.push_context import World
 from sextant._systems.mesh.model.snippets import Header, Snippet, parse_snippet
 
-T = TypeVar("T")
 PREFIX: Final = NGINX_PREFIX
 URL_VARIABLE: Final = r"\$(request_uri|http_host|scheme)\b"
 """The nginx variables that a redirect's URL may contain."""

@@ -11,7 +11,7 @@ from sextant._systems.mesh.model.settings import MeshSettings
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 SCOPE: Final = ("selector", "targetRef", "targetRefs")
 """The fields that narrow a policy to some workloads."""
-Key = tuple[str, str, str]
+type Key = tuple[str, str, str]
 
 
 class World(Graph):
@@ -96,7 +96,7 @@ class World(Graph):
         for listener in self.listeners:
             listener(config)
 
-    def copy(self, *kinds: str) -> "World":
+    def copy(self, *kinds: str) -> World:
         """Return a copy with the same objects, or only those of ``kinds``, and no cached derived values."""
         other = World(self.base_settings, self.domain)
         other.configure(self._settings)

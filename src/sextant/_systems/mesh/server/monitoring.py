@@ -50,7 +50,7 @@ _TOO_DEEP: Final = f"the request is nested deeper than {DEEPEST} levels\n"
 _POLICY: Final = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 
 
-_View = Callable[[JSONObject], object]
+type _View = Callable[[JSONObject], object]
 
 
 class _Manifests(msgspec.Struct):

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.concurrency.backoff import Backoff
@@ -18,7 +18,6 @@ from sextant._systems.mesh.server.config import MeshConfig
 
 RELOAD_SECONDS: Final = 10.0
 _PLAIN_XDS_ADDRESS: Final = "127.0.0.1:15010"
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -71,7 +70,7 @@ async def current_authority(fresh: Authority, config: MeshConfig, client: RestCl
     return authority
 
 
-async def persistently(clock: Clock, work: Callable[[], Awaitable[T]]) -> T:
+async def persistently[T](clock: Clock, work: Callable[[], Awaitable[T]]) -> T:
     """Retry ``work`` while the API server is unavailable or overloaded. Rejections are raised."""
     backoff = Backoff(initial=0.2, maximum=10)
     while True:

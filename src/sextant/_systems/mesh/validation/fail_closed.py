@@ -17,7 +17,7 @@ _SIDECAR_FIELDS: Final = frozenset(
 _REQUIRED: Final = {"WasmPlugin": {"url": "oci://registry.invalid/module"}}
 _MAX_RULES: Final = 512
 _NOWHERE: Final = "unix:///dev/null"  # not a socket, so every connection is refused
-IsValid = Callable[[JSONMapping], bool]
+type IsValid = Callable[[JSONMapping], bool]
 
 
 def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:

@@ -15,7 +15,7 @@ from sextant._systems.mesh.model.services import Protocol
 from sextant._systems.mesh.validation.messages import Finding, missing
 from sextant._systems.mesh.validation.selector_analyzers import selected
 
-_Claim = tuple[object, ...]
+type _Claim = tuple[object, ...]
 """Something that a server uses and another may use too, such as a host on a port, or a certificate."""
 
 

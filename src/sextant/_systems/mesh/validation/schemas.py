@@ -13,7 +13,7 @@ from sextant._systems.mesh.model.config import Config
 from sextant._systems.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS, definitions
 
 _BUDGET: Final = 10_000_000
-Field = tuple[str, str, Any]
+type Field = tuple[str, str, Any]
 """A field of an object, as (path, field name, value)."""
 
 

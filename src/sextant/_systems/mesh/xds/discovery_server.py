@@ -177,7 +177,7 @@ class Discovery:
         self._host: Host | None = None
 
     @property
-    def clients(self) -> "list[Client]":
+    def clients(self) -> list[Client]:
         """The xDS streams of all admitted clients."""
         return [client for group in self.members.values() for client in group]
 
@@ -288,14 +288,14 @@ class Discovery:
                     if client.is_open:
                         client.tick(now, has_ttl=client in with_ttl)
 
-    def admit(self, client: "Client", caller: Caller) -> None:
+    def admit(self, client: Client, caller: Caller) -> None:
         """Add a client to its group, or end its stream with the reason for rejecting it."""
         if self._host is None:
             client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
         else:
             self._host.spawn(self._admit(client, caller, self._host.clock), name="admission")
 
-    async def _admit(self, client: "Client", caller: Caller, clock: Clock) -> None:
+    async def _admit(self, client: Client, caller: Caller, clock: Clock) -> None:
         try:
             async with self._admitting:
                 await TimeSlice(clock).wait()
@@ -308,14 +308,14 @@ class Discovery:
             logger.exception("cannot admit %r", caller.node.id)
             client.end(GrpcError(Status.INTERNAL, "admission failed; see the server's log"))
 
-    def decode_backlog(self, client: "Client") -> None:
+    def decode_backlog(self, client: Client) -> None:
         """Decode a client's queued requests off the event loop. All clients share one decoding thread."""
         if self._host is None:
             client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
         else:
             self._host.spawn(client.work_off_backlog(self._decoding), name="large requests")
 
-    def move(self, client: "Client", group: str) -> None:
+    def move(self, client: Client, group: str) -> None:
         """Move a client to ``group``, and push the difference from its current resources."""
         if group not in self.groups:
             client.end(GrpcError(Status.UNAVAILABLE, "the configuration is not ready yet"))
@@ -325,7 +325,7 @@ class Discovery:
             self.named.setdefault(self._name_of(client.node), []).append(client)
             client.join(group)
 
-    def leave(self, client: "Client") -> None:
+    def leave(self, client: Client) -> None:
         if client.group is not None:
             del self.members[client.group][client]
             if not self.members[client.group]:
@@ -337,7 +337,7 @@ class Discovery:
             self.rejecting.pop(client, None)
             client.group = None
 
-    def quarantine(self, client: "Client", type_url: str, resources: Sequence[Resource], reason: str) -> None:
+    def quarantine(self, client: Client, type_url: str, resources: Sequence[Resource], reason: str) -> None:
         """Withhold the resources that a client NACKed from that client. No other client is affected."""
         if client.group is not None and resources:
             group = self.groups[client.group]

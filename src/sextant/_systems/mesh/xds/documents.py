@@ -20,7 +20,7 @@ from sextant._systems.mesh.xds.resources import PREFIX, Resource, resource_of
 from sextant._systems.mesh.xds.types import KINDS, message_class, pool
 
 _KIND_OF: Final = {PREFIX + name: kind for kind, name in KINDS.items()}
-Converter = Callable[[Any], Any]
+type Converter = Callable[[Any], Any]
 
 
 class DocumentError(SextantError, ValueError):

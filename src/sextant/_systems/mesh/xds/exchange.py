@@ -44,7 +44,7 @@ EVERYTHING: Final = "*"
 MAX_TYPES: Final = 32
 MAX_NAMES: Final = 200_000
 
-Refused = Callable[[str, Sequence[Resource], str], None]
+type Refused = Callable[[str, Sequence[Resource], str], None]
 """A NACK callback. It gets the type, the offending resources (none if unknown) and the client's error message."""
 
 

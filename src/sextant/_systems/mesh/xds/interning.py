@@ -1,13 +1,10 @@
 """Interning of the large values that describe a client's state, so that clients in equal states share one copy."""
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from typing import Generic, TypeVar
 from weakref import WeakValueDictionary
 
-T = TypeVar("T")
 
-
-class Interner(Generic[T]):
+class Interner[T]:
     """Maps equal values to one object for as long as anything refers to it. ``digest`` hashes a value's content."""
 
     def __init__(self, digest: Callable[[T], Hashable] = hash) -> None:

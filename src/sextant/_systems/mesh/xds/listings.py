@@ -8,10 +8,8 @@ no client sees a hash or a sum, so none can construct a list that is taken for a
 import os
 import sys
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 from weakref import WeakValueDictionary
-
-_T = TypeVar("_T")
 
 _HAS_SECRET_HASH: Final = (
     os.environ.get("PYTHONHASHSEED", "random") in ("", "random")
@@ -20,15 +18,15 @@ _HAS_SECRET_HASH: Final = (
 )
 
 
-class Listings(Generic[_T]):
+class Listings[T]:
     """The decoded values of lists, for as long as anything else refers to them. Several threads may use it."""
 
     def __init__(self) -> None:
-        self._values: WeakValueDictionary[tuple[int, int], _T] = WeakValueDictionary()
+        self._values: WeakValueDictionary[tuple[int, int], T] = WeakValueDictionary()
 
     def decoded(
-        self, entries: Sequence[str | bytes], decode: Callable[[], _T], is_shared: Callable[[_T], bool] | None = None
-    ) -> _T:
+        self, entries: Sequence[str | bytes], decode: Callable[[], T], is_shared: Callable[[T], bool] | None = None
+    ) -> T:
         """Return the value of an earlier list with the same ``entries``, or else that of ``decode``.
 
         Strings must be ASCII, since a wider one has the hash of the narrow one with the same bytes in memory.

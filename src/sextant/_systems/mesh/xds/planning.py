@@ -28,7 +28,7 @@ CACHED_BYTES: Final = 64 << 10
 """The encoding of a delta response up to this size lives as long as its plan. Of larger ones, only recent ones do."""
 NO_NAMES: Final[frozenset[str]] = frozenset()
 
-Versions = Mapping[str, str]
+type Versions = Mapping[str, str]
 
 
 @lru_cache(maxsize=64)
@@ -66,7 +66,7 @@ class Plan:
         """Whether the client is known to be fully in sync after this response."""
         self._framed = b""
 
-    def renumbered(self, number: int) -> "Plan":
+    def renumbered(self, number: int) -> Plan:
         """Return the same response with another nonce."""
         other = copy.copy(self)
         other.number, other.nonce, other._framed = number, str(number), b""  # noqa: SLF001 - of the same class
@@ -124,7 +124,7 @@ def state_version(resources: Sequence[Resource]) -> str:
     return blake2b(text.encode(), digest_size=8).hexdigest()
 
 
-_Plans = dict[object, tuple[Plan | None, Versions]]
+type _Plans = dict[object, tuple[Plan | None, Versions]]
 """Cached responses. A key contains the ``id`` of a client's versions, which the value keeps from being reused."""
 
 

@@ -170,7 +170,7 @@ shared_collection: Final = Interner[Collection](
     lambda collection: (hash(collection), next((one.type_url for one in collection.resources.values()), ""))
 )
 """Interns a collection, so that the groups that are served equal resources share their responses too."""
-Snapshot = Mapping[str, Collection]
+type Snapshot = Mapping[str, Collection]
 """The resources served to one group of clients: a collection per type."""
 
 

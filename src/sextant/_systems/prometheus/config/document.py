@@ -68,7 +68,7 @@ class Config(Settings):
         _check_names("read", self.remote_read)
 
 
-def _check_names(direction: str, remotes: "list[RemoteWrite] | list[RemoteRead]") -> None:
+def _check_names(direction: str, remotes: list[RemoteWrite] | list[RemoteRead]) -> None:
     seen: set[str] = set()
     for remote in remotes:
         if remote.name and remote.name in seen:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, chain
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,7 +17,7 @@ from sextant._systems.prometheus.model.histogram_table import (
     united_buckets,
 )
 
-Part: TypeAlias = tuple[NDArray[np.intp], HistogramTable]
+type Part = tuple[NDArray[np.intp], HistogramTable]
 """Histograms with the same bucket schema, and their indexes in a flat array."""
 
 _MAX_WIDENING: Final = 4
@@ -38,7 +38,7 @@ class HistogramCells:
     tables: tuple[HistogramTable, ...]
 
     @classmethod
-    def of(cls, histograms: Sequence[Histogram | None]) -> "HistogramCells":
+    def of(cls, histograms: Sequence[Histogram | None]) -> HistogramCells:
         by_schema: dict[BucketSchema, list[dict[int, Histogram]]] = {}
         for cell, histogram in enumerate(histograms):
             if histogram is not None:
@@ -52,7 +52,7 @@ class HistogramCells:
         return cls.of_parts(len(histograms), parts)
 
     @classmethod
-    def of_parts(cls, count: int, parts: Iterable[Part]) -> "HistogramCells":
+    def of_parts(cls, count: int, parts: Iterable[Part]) -> HistogramCells:
         """Build a vector of ``count`` cells. Parts with the same schema and similar buckets share a table."""
         by_schema: dict[BucketSchema, list[Part]] = {}
         for part in parts:
@@ -65,7 +65,7 @@ class HistogramCells:
             tables.append(concatenated([table for _, table in alike]))
         return cls(index, tuple(tables))
 
-    def __getitem__(self, key: Any) -> "HistogramCells":
+    def __getitem__(self, key: Any) -> HistogramCells:
         return HistogramCells(self.index[key], self.tables)
 
     def __len__(self) -> int:
@@ -116,17 +116,17 @@ class HistogramCells:
                 yield cells[part], table if is_whole else table.take(own)
             first_row, first = first_row + len(table), last
 
-    def compacted(self) -> "HistogramCells":
+    def compacted(self) -> HistogramCells:
         """Return the cells as a vector with few tables, which have no other histograms."""
         return self.of_parts(self.index.size, self.parts())
 
-    def replaced(self, cells: NDArray[np.intp], others: "HistogramCells") -> "HistogramCells":
+    def replaced(self, cells: NDArray[np.intp], others: HistogramCells) -> HistogramCells:
         """Return the array with ``others`` at the flat indexes ``cells``."""
         index = self.index.copy()
         index.flat[cells] = np.where(others.index < 0, -1, others.index + sum(map(len, self.tables)))
         return HistogramCells(index, self.tables + others.tables)
 
-    def spread(self, mask: NDArray[np.bool_]) -> "HistogramCells":
+    def spread(self, mask: NDArray[np.bool_]) -> HistogramCells:
         """Return an array that has this vector's cells where ``mask`` is true, and is empty elsewhere."""
         index = np.full(mask.shape, -1)
         index[mask] = self.index
@@ -170,7 +170,7 @@ def _with_similar_buckets(parts: list[Part]) -> list[list[Part]]:
     return _with_similar_buckets(parts[: len(parts) // 2]) + _with_similar_buckets(parts[len(parts) // 2 :])
 
 
-HistogramRows: TypeAlias = HistogramTable | HistogramCells
+type HistogramRows = HistogramTable | HistogramCells
 """A sequence of histograms: one table, or a vector of cells if their bucket schemas may differ."""
 
 

@@ -28,7 +28,7 @@ class BucketSchema(NamedTuple):
     custom_values: tuple[float, ...]
 
     @classmethod
-    def of(cls, histogram: Histogram) -> "BucketSchema":
+    def of(cls, histogram: Histogram) -> BucketSchema:
         return cls(histogram.schema, histogram.zero_threshold, histogram.custom_values)
 
 
@@ -45,7 +45,7 @@ class HistogramTable:
     """The counter reset hint of each histogram."""
 
     @classmethod
-    def of(cls, histograms: Sequence[Histogram]) -> "HistogramTable":
+    def of(cls, histograms: Sequence[Histogram]) -> HistogramTable:
         """Convert one or more histograms that have the same bucket schema."""
         positive = tuple(sorted(set().union(*(histogram.positive for histogram in histograms))))
         negative = tuple(sorted(set().union(*(histogram.negative for histogram in histograms))))
@@ -54,7 +54,7 @@ class HistogramTable:
     @classmethod
     def with_buckets(
         cls, histograms: Sequence[Histogram], positive: tuple[int, ...], negative: tuple[int, ...]
-    ) -> "HistogramTable":
+    ) -> HistogramTable:
         """Convert as ``of`` does, to columns for the given bucket indexes, which include those of the histograms."""
         zeros = repeat(0.0)
         numbers: list[float] = []
@@ -77,11 +77,11 @@ class HistogramTable:
     def is_custom(self) -> bool:
         return self.schema.schema == CUSTOM_BUCKETS
 
-    def take(self, rows: slice | NDArray[np.intp]) -> "HistogramTable":
+    def take(self, rows: slice | NDArray[np.intp]) -> HistogramTable:
         numbers = self.numbers[rows] if isinstance(rows, slice) else self.numbers.take(rows, axis=0)
         return HistogramTable(self.schema, self.positive, self.negative, numbers, self.hints[rows])
 
-    def holding(self, numbers: NDArray[np.float64], hints: NDArray[np.uint8]) -> "HistogramTable":
+    def holding(self, numbers: NDArray[np.float64], hints: NDArray[np.uint8]) -> HistogramTable:
         """Return a table of other histograms that have the same columns."""
         return HistogramTable(self.schema, self.positive, self.negative, numbers, hints)
 

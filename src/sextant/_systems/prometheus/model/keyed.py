@@ -50,12 +50,12 @@ class KeyedSamples:
     """Whether some ``histograms`` may be invalid. The decoders of requests leave invalid ones out."""
 
     @classmethod
-    def of(cls, samples: Sequence[Sample]) -> "KeyedSamples":
+    def of(cls, samples: Sequence[Sample]) -> KeyedSamples:
         """Return valid samples as a remote write request would bring them."""
         return cls._with_keys(samples, [encode_key(sample.labels) for sample in samples], decode_key)
 
     @classmethod
-    def of_objects(cls, samples: Sequence[Sample]) -> "KeyedSamples":
+    def of_objects(cls, samples: Sequence[Sample]) -> KeyedSamples:
         """Return samples that were made in this process, such as alerts, and that nothing has validated."""
         keys = {labels: local_key(labels) for labels in {sample.labels for sample in samples}}
         by_key = {key: labels for labels, key in keys.items()}
@@ -65,7 +65,7 @@ class KeyedSamples:
     @classmethod
     def _with_keys(
         cls, samples: Sequence[Sample], keys: list[bytes], labels_of: Callable[[bytes], Labels]
-    ) -> "KeyedSamples":
+    ) -> KeyedSamples:
         exemplars = {at: sample.exemplars for at, sample in enumerate(samples) if sample.exemplars}
         histograms = {at: sample.value for at, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
         return cls(
@@ -95,7 +95,7 @@ class KeyedSamples:
             tuple(self.exemplars[place]) if place in self.exemplars else (),
         )
 
-    def subset(self, kept: NDArray[np.intp]) -> "KeyedSamples":
+    def subset(self, kept: NDArray[np.intp]) -> KeyedSamples:
         """Return the samples at the indexes ``kept``, in that order."""
         return replace(
             self,

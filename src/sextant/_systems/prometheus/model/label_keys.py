@@ -6,7 +6,7 @@ The module is meant to be compiled by mypyc, and also runs as it is. ``label_set
 from collections.abc import Iterable
 from typing import Any, Final
 
-_Pair = tuple[str, ...]
+type _Pair = tuple[str, ...]
 
 KEY_SEPARATOR: Final = "\0\0"
 _ESCAPED_NUL: Final = "\0\1"

@@ -7,8 +7,8 @@ reads one, so pairs are typed as tuples of any length. Results then share them w
 from collections.abc import Iterable
 from typing import Any
 
-_Pair = tuple[str, ...]
-_Labels = tuple[Any, ...]
+type _Pair = tuple[str, ...]
+type _Labels = tuple[Any, ...]
 
 
 def filtered(series: Iterable[_Labels], names: frozenset[str], *, keeps: bool) -> list[_Labels]:

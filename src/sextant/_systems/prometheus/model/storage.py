@@ -40,7 +40,7 @@ class ColumnarResult(ABC):
         If no series matches, the matrix has no rows.
         """
 
-    def parts(self) -> "Sequence[ColumnarResult]":
+    def parts(self) -> Sequence[ColumnarResult]:
         """Return the result in parts, if its series are of kinds that are read faster separately."""
         return ()
 

@@ -1,15 +1,13 @@
 """The specs of ServiceMonitor and PodMonitor (``monitoring.coreos.com/v1``), and their decoding."""
 
 from collections.abc import Iterator
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 from msgspec import field
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import without_nulls
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 
 class RejectedError(SextantError):
@@ -192,7 +190,7 @@ class PrometheusRule(msgspec.Struct):
     groups: list[RuleGroup] = []
 
 
-def decode(spec: object, kind: type[S]) -> tuple[S, list[str]]:
+def decode[S: msgspec.Struct](spec: object, kind: type[S]) -> tuple[S, list[str]]:
     """Decode an object's ``spec``, and return it with the paths of the fields that ``kind`` does not have.
 
     Null fields, which Helm templates often leave, count as absent.

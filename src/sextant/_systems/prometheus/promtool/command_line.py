@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.go.flags import KINGPIN, FlagParser
 
-Defaults = Mapping[str, str | bool]
+type Defaults = Mapping[str, str | bool]
 
 
 class UsageError(SextantError):
@@ -23,7 +23,7 @@ class Command:
 
     words: str
     text: str
-    run: "Callable[[ParsedArguments], int]"
+    run: Callable[[ParsedArguments], int]
     arguments: tuple[str, ...] = ()
     flags: Mapping[str, str | bool] = field(default_factory=dict)
     short: Mapping[str, str] = field(default_factory=dict)

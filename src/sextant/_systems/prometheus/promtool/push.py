@@ -11,7 +11,7 @@ from sextant._shared.promlib.textparse.text import TextReader
 from sextant._systems.prometheus.promtool.query import Server, ServerError
 from sextant._systems.prometheus.remote.compression import pack
 
-Series = Iterable[tuple[Labels, dict[str, float]]]
+type Series = Iterable[tuple[Labels, dict[str, float]]]
 
 
 def _first(series: Series) -> Any:

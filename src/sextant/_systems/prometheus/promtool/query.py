@@ -17,7 +17,7 @@ from sextant._shared.promlib.httpclient.errors import RequestError
 from sextant._shared.promlib.httpclient.user_agent import USER_AGENT
 from sextant._shared.promlib.model.labels import NAME, Labels, labels_of
 
-Headers = Sequence[tuple[str, str]]
+type Headers = Sequence[tuple[str, str]]
 
 
 class ServerError(SextantError):

@@ -60,7 +60,7 @@ def server_commands() -> tuple[Command, ...]:
     )
 
 
-def server_at(url: str, line: ParsedArguments) -> "query.Server":
+def server_at(url: str, line: ParsedArguments) -> query.Server:
     settings = http_client.HttpClient()
     if name := line.text("http.config.file"):
         settings = place_files(load(Path(name).read_bytes(), http_client.HttpClient), str(Path(name).parent))

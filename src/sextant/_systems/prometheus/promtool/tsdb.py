@@ -29,7 +29,7 @@ LEAST_TIME: Final = -(1 << 63)
 GREATEST_TIME: Final = (1 << 63) - 1
 HEADER: Final = ("BLOCK ULID", "MIN TIME", "MAX TIME", "DURATION", "NUM SAMPLES", "NUM CHUNKS", "NUM SERIES", "SIZE")
 
-Series = Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]
+type Series = Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]
 
 
 def open_view(path: str) -> ReadOnlyStorage:

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Sequence
 from itertools import islice
 from pathlib import Path
-from typing import Final, TextIO, TypeVar
+from typing import Final, TextIO
 
 import numpy as np
 
@@ -21,8 +21,6 @@ from sextant._systems.prometheus.tsdb import Storage
 
 INTERVAL: Final = 30_000
 TARGET_SERIES: Final = 1000
-
-T = TypeVar("T")
 
 
 def bench_write(
@@ -45,7 +43,7 @@ class _Bench:
         self._out = out
         self._clock = clock
 
-    def _measure(self, stage: str, work: Callable[[], T]) -> tuple[T, float]:
+    def _measure[T](self, stage: str, work: Callable[[], T]) -> tuple[T, float]:
         self._out.write(f">> start stage={stage}\n")
         start = self._clock.monotonic()
         result = work()

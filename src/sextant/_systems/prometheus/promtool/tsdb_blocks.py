@@ -30,9 +30,9 @@ from sextant._systems.prometheus.tsdb.prometheus.blockwriter import write_promet
 DEFAULT_DURATION: Final = 2 * HOUR
 PART_LINES: Final = 100_000
 
-Columns = tuple[Sequence[Labels], Sequence[int], Sequence[float]]
+type Columns = tuple[Sequence[Labels], Sequence[int], Sequence[float]]
 """Samples as three parallel sequences: label sets, timestamps in milliseconds, and values."""
-QueryRange = Callable[[str, float, float, float], Iterable[tuple[Labels, Iterable[tuple[float, float]]]]]
+type QueryRange = Callable[[str, float, float, float], Iterable[tuple[Labels, Iterable[tuple[float, float]]]]]
 """Runs a range query (expression, start, end, step, in seconds) and returns series with timestamps and values."""
 
 

@@ -28,7 +28,7 @@ class Row:
     histograms: Mapping[int, Histogram] = field(default_factory=dict)
     """Native histograms by timestamp."""
 
-    def joined(self, other: "Row") -> "Row":
+    def joined(self, other: Row) -> Row:
         """Merge these samples with ``other`` samples of the same series. For equal timestamps, ``other`` loses."""
         times, first = np.unique(np.concatenate([self.times, other.times]), return_index=True)
         values = np.concatenate([self.values, other.values])[first]

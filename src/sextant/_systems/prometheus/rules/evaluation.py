@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.promlib.model.histogram import Histogram
@@ -14,8 +14,8 @@ from sextant._systems.prometheus.rules.recorded import RecordedSamples, Recorded
 from sextant._systems.prometheus.templates import AlertData, TemplateContext, expand_alert
 from sextant._systems.prometheus.templates import Sample as TemplateSample
 
-Vector: TypeAlias = list[tuple[Labels, float | Histogram]]
-Query: TypeAlias = Callable[[str | Expr, float], Vector]
+type Vector = list[tuple[Labels, float | Histogram]]
+type Query = Callable[[str | Expr, float], Vector]
 """The rules' query function: runs a PromQL instant query at a time in Unix seconds."""
 
 ALERTS: Final = "ALERTS"
@@ -24,7 +24,6 @@ RESOLVED_RETENTION: Final = 15 * 60.0
 """Seconds for which a resolved alert is kept and resent to Alertmanager."""
 _DUPLICATE_ALERT: Final = "vector contains metrics with the same labelset after applying alert labels"
 _DUPLICATE_RECORD: Final = "vector contains metrics with the same labelset after applying rule labels"
-_Samples = TypeVar("_Samples", list[Sample], RecordedSamples)
 
 
 class RuleError(SextantError):
@@ -72,7 +71,9 @@ class RecordingRule:
             raise RuleError(_DUPLICATE_RECORD)
         return RecordedSamples(series, round((time - offset) * 1000), [value for _, value in vector])
 
-    def settle(self, found: _Samples, _time: float, _offset: float, limit: int) -> _Samples:
+    def settle[Samples: (list[Sample], RecordedSamples)](
+        self, found: Samples, _time: float, _offset: float, limit: int
+    ) -> Samples:
         """Return the rule's query result ``found`` as the samples to write, after checking the group's series limit.
 
         Raises:
@@ -123,7 +124,7 @@ class AlertingRule:
         """Copies of the alerts that are pending or firing."""
         return [replace(alert) for alert in self.active.values() if not alert.resolved_at]
 
-    def settle(self, found: "dict[Labels, Alert]", time: float, offset: float, limit: int) -> list[Sample]:
+    def settle(self, found: dict[Labels, Alert], time: float, offset: float, limit: int) -> list[Sample]:
         """Update the alerts' states, and return their ``ALERTS`` and ``ALERTS_FOR_STATE`` samples.
 
         ``found`` has an alert for each series of the query result at ``time``. ``offset`` is the group's query offset.
@@ -225,4 +226,4 @@ class AlertingRule:
         notify(str(self.expr), [replace(alert) for alert in due])
 
 
-Rule: TypeAlias = RecordingRule | AlertingRule
+type Rule = RecordingRule | AlertingRule

@@ -20,7 +20,7 @@ MAX_RULES: Final = 100_000
 """Maximum number of rules in one file."""
 _NONE: Final = Duration(0)
 _NOWHERE: Final = (0, 0)
-Place = tuple[int, int]
+type Place = tuple[int, int]
 """Line and column, counted from 1. Both are 0 for a missing node."""
 
 

@@ -62,7 +62,7 @@ class Group:
         elapsed = round(now * 1e9) - offset
         return (elapsed - elapsed % interval + offset) // 1_000_000 / 1000
 
-    def ask(self, rule: Rule, query: Query, time: float) -> "Any | RuleError | QueryError | ParseError | OSError":
+    def ask(self, rule: Rule, query: Query, time: float) -> Any | RuleError | QueryError | ParseError | OSError:
         """Run a rule's query and return the result or the error. This changes no state and is thread-safe."""
         try:
             evaluate = rule.ask if isinstance(rule, AlertingRule) else rule.evaluate
@@ -138,7 +138,7 @@ class Group:
         self.evaluated_at = time
         self.end_series(time, outlet.storage)
 
-    def take_over(self, old: "Group") -> None:
+    def take_over(self, old: Group) -> None:
         """Copy the state of the group's previous version. Rules are matched by name and labels."""
         self.evaluated_at, self.duration = old.evaluated_at, old.duration
         self.ended |= old.ended

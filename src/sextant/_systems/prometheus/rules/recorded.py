@@ -22,7 +22,7 @@ class RecordedSeries:
     by_key: dict[bytes, Labels] = field(default_factory=dict)
     written: set[Labels] = field(default_factory=set)
 
-    def updated(self, inputs: list[Labels], rule_labels: Mapping[str, str]) -> "RecordedSeries":
+    def updated(self, inputs: list[Labels], rule_labels: Mapping[str, str]) -> RecordedSeries:
         """Return the series for the next result. ``rule_labels`` has the rule's name too, and must stay the same."""
         if inputs == self.inputs:
             return self

@@ -16,7 +16,7 @@ class StartTime(float):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "StartTime":
+    def parse(cls, text: str) -> StartTime:
         """Parse a rule unit test's start time: Unix seconds, or an ISO 8601 date and time with a time zone.
 
         Raises:
@@ -45,7 +45,7 @@ class Number(float):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "Number":
+    def parse(cls, text: str) -> Number:
         """Parse a float, including YAML's ``.inf`` and ``.nan``.
 
         Raises:

@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from sextant._systems.prometheus.promql import Limits, QueryError, TooManySamplesError
 from sextant._systems.prometheus.promql.values.source import OUT_OF_MEMORY, Guard
@@ -38,7 +38,6 @@ STUCK_SECONDS: Final = 2.0
 _POLL_SECONDS: Final = LOOK_SECONDS
 _MEMORY_MARGIN: Final = 16
 """A query stays in the server while its estimated need fits so many times: it may be wrong, and others run too."""
-_T = TypeVar("_T")
 _logger = logging.getLogger("sextant.metrics.web.forking")
 
 
@@ -48,7 +47,7 @@ class QueryForker:
     def __init__(self) -> None:
         self._in_process: set[_Query] = set()
 
-    def run(self, work: Callable[[Limits], _T], limits: Limits, may_fork: Callable[[], bool]) -> _T:
+    def run[T](self, work: Callable[[Limits], T], limits: Limits, may_fork: Callable[[], bool]) -> T:
         """Return the result of ``work``, which must be picklable, have no side effects, and check its limits often.
 
         ``may_fork`` tells whether the work can go on without the server's other threads and connections.
@@ -74,7 +73,7 @@ class QueryForker:
         if (output := query.wait()) is None:
             _logger.warning("the process of a query did not get a lock; the query runs again in the server")
             return work(limits)
-        outcome: _T | Exception = pickle.load(io.BufferedReader(output))  # noqa: S301 - written by our own child
+        outcome: T | Exception = pickle.load(io.BufferedReader(output))  # noqa: S301 - written by our own child
         if isinstance(outcome, Exception):
             raise outcome
         return outcome

@@ -46,7 +46,7 @@ class Form:
             self._values.setdefault(name, []).append(value)
 
     @classmethod
-    async def of(cls, request: Request) -> "Form":
+    async def of(cls, request: Request) -> Form:
         """Parse the parameters of a request.
 
         Raises:

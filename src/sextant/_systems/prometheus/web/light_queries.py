@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._systems.prometheus.promql import Limits
 from sextant._systems.prometheus.tsdb.core.cache import GenerationalCache
@@ -12,8 +12,6 @@ from sextant._systems.prometheus.web.cpu_timer import CpuTimer
 LIGHT_SECONDS: Final = 0.005
 """The CPU time of a light query. One on the loop is stopped at twice this, so that few are evaluated twice."""
 _REMEMBERED: Final = 1024
-
-_T = TypeVar("_T")
 
 
 class _TooHeavyError(Exception):
@@ -26,7 +24,7 @@ class LightQueries:
     def __init__(self) -> None:
         self._is_light = GenerationalCache[bool](_REMEMBERED)
 
-    def measure(self, key: Hashable, work: Callable[[Limits], _T], limits: Limits) -> _T:
+    def measure[T](self, key: Hashable, work: Callable[[Limits], T], limits: Limits) -> T:
         """Run a query in the calling thread, and note whether it is light."""
         timer = CpuTimer()
         found = work(limits)
@@ -36,7 +34,7 @@ class LightQueries:
     def is_light(self, key: Hashable) -> bool:
         return bool(self._is_light.get(key))
 
-    def attempt(self, key: Hashable, work: Callable[[Limits], _T], limits: Limits) -> _T | None:
+    def attempt[T](self, key: Hashable, work: Callable[[Limits], T], limits: Limits) -> T | None:
         """Run a light query. Return None if it must run in a thread: it has become heavy, or must search the index."""
         timer = CpuTimer()
 

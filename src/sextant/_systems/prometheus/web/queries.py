@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from threading import Event
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import orjson
 
@@ -56,7 +56,6 @@ _ERROR_TYPES: Final = {
     CostLimitError: ErrorType.COST_LIMIT,
     QueryCanceledError: ErrorType.CANCELED,
 }
-_T = TypeVar("_T")
 
 
 class _Encoded(NamedTuple):
@@ -204,7 +203,7 @@ class QueryEndpoints:
             self._log.running.add(-1)
             self._log.record(self._clock, form.text("query"), times, self._clock.monotonic() - began, details)
 
-    async def _run_by_weight(self, form: Form, key: Hashable, work: Callable[[Queryable, Limits], _T]) -> _T:
+    async def _run_by_weight[T](self, form: Form, key: Hashable, work: Callable[[Queryable, Limits], T]) -> T:
         """Run a query on the event loop, in a thread or in a process. ``key`` is equal for its repetitions."""
         if self._cached is not None and self._light.is_light(key) and self._is_local():
             try:
@@ -215,7 +214,7 @@ class QueryEndpoints:
                 return found
         may_fork = partial(self._may_fork, form)
 
-        def in_thread(limits: Limits) -> _T:
+        def in_thread(limits: Limits) -> T:
             measured = partial(work, self._source)
             if len(form.text("query")) < _SHORT_QUERY and may_fork():
                 measured = partial(self._light.measure, key, measured)
@@ -239,7 +238,7 @@ class QueryEndpoints:
             allowed = min(allowed, wished / 1000)
         return (budget if allowed == budget.seconds else replace(budget, seconds=allowed)).limits(self._clock), allowed
 
-    async def _run(self, form: Form, work: Callable[[Limits], _T]) -> _T:
+    async def _run[T](self, form: Form, work: Callable[[Limits], T]) -> T:
         limits, allowed = self._limits(form)
         try:
             async with timeout(self._clock, allowed) if self._gate.locked() else nullcontext():
@@ -273,7 +272,7 @@ def _api_error(error: QueryError | OSError) -> ApiError:
     return ApiError(kind, str(error))
 
 
-async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _T:
+async def _beside[T](threads: ThreadPoolExecutor, work: Callable[[Event], T]) -> T:
     """Run ``work`` in a thread, passing it an event that is set when the caller stops waiting."""
     canceled = Event()
     try:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import unquote
 
 from isal import igzip as gzip
@@ -20,8 +20,8 @@ from sextant._systems.prometheus.web.form import Form
 from sextant._systems.prometheus.web.large_json import is_large
 from sextant._systems.prometheus.web.responses import JSON, Answer, ApiError, ErrorType, encode_answer, refusal, reply
 
-Endpoint: TypeAlias = Callable[[Form], Awaitable[Answer]]
-Handler: TypeAlias = Callable[[Request], Awaitable[Reply]]
+type Endpoint = Callable[[Form], Awaitable[Answer]]
+type Handler = Callable[[Request], Awaitable[Reply]]
 READ: Final = ("GET", "HEAD")
 BOTH: Final = (*READ, "POST")
 WRITE: Final = ("POST", "PUT")

@@ -101,7 +101,7 @@ def _require_alertmanager(layout: Layout) -> None:
         click.echo("warning: the metrics server does not run, so no rule raises an alert", err=True)
 
 
-async def _send(layout: Layout, labels: dict[str, str], seconds: float) -> list["Delivery"]:
+async def _send(layout: Layout, labels: dict[str, str], seconds: float) -> list[Delivery]:
     from sextant._cluster.alertmanager.api import AlertmanagerClient
     from sextant._cluster.alertmanager.delivery import require_loaded, send_test_alert
     from sextant._cluster.defaults.alertmanager import URL, configuration_file
@@ -116,7 +116,7 @@ async def _send(layout: Layout, labels: dict[str, str], seconds: float) -> list[
         await client.close()
 
 
-def _verdict(delivery: "Delivery", seconds: float) -> str:
+def _verdict(delivery: Delivery, seconds: float) -> str:
     if delivery.is_complete:
         return "delivered"
     if delivery.others and delivery.accepted:

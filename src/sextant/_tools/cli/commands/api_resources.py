@@ -72,7 +72,7 @@ def api_resources(
     return session.run(connection, work)
 
 
-def _as_kubectl_prints(resource: "APIResource") -> dict[str, object]:
+def _as_kubectl_prints(resource: APIResource) -> dict[str, object]:
     return {
         "name": resource.type.plural,
         "singularName": resource.singular,

@@ -130,7 +130,7 @@ class _Saving:
             self.is_complete = False
 
 
-def _write_locally(saving: _Saving, streaming: "Save", target: Path, keys: list[Any], *, read_back: bool) -> None:
+def _write_locally(saving: _Saving, streaming: Save, target: Path, keys: list[Any], *, read_back: bool) -> None:
     from sextant._cluster.capture import last_backup, streams
     from sextant._cluster.offsite import transfer
     from sextant._cluster.supervision import backups
@@ -168,7 +168,7 @@ def _expected_bytes(layout: Layout) -> int:
     return sum(tree_usage(place.resolve())[0] for place in places)
 
 
-def _verify(layout: Layout, source: "S3Location | Path", identity: Path | None) -> int:
+def _verify(layout: Layout, source: S3Location | Path, identity: Path | None) -> int:
     import tempfile
 
     from sextant._cluster.capture.consistency import warn_of_inconsistent, warn_of_omitted

@@ -142,7 +142,7 @@ def _stopped_control_plane(data_dir: Path) -> Layout:
     return layout
 
 
-def _install(layout: Layout, keys: "KeySet") -> None:
+def _install(layout: Layout, keys: KeySet) -> None:
     from sextant._cluster.ha.certificates import EtcdPKI
     from sextant._cluster.ha.member import load_member
     from sextant._cluster.keys.journal import install_keys

@@ -101,14 +101,14 @@ def console(print_url: bool, data_dir: Path | None, port: int | None, connection
     return run_loop(ask())
 
 
-def _local_sources(layout: Layout, config: "ClientConfig") -> tuple[dict[str, str], bool]:
+def _local_sources(layout: Layout, config: ClientConfig) -> tuple[dict[str, str], bool]:
     """Return the data sources of the running local cluster, and whether it has a console, if ``config`` leads to it."""
     if not (settings := running_settings(layout, config.server)):
         return {}, False
     return console_sources(settings), any(system.name == "console" for system in chosen(settings))
 
 
-async def _toolbox(layout: Layout, config: "ClientConfig") -> "Toolbox | None":
+async def _toolbox(layout: Layout, config: ClientConfig) -> Toolbox | None:
     """Give the local node the image of debug shells, which the console's server has no right to do."""
     if not is_linux():
         return None
@@ -128,7 +128,7 @@ def _configuration(port: int, sources: Mapping[str, str], directory: str = "", d
     return msgspec.structs.replace(ConsoleConfig(port, directory, descriptor=descriptor), **sources)
 
 
-def _serve_for(config: "ClientConfig", settings: ConsoleConfig, layout: Layout, *, print_url: bool) -> int:
+def _serve_for(config: ClientConfig, settings: ConsoleConfig, layout: Layout, *, print_url: bool) -> int:
     """Serve a console in the foreground, and show one link to it."""
     import asyncio
     import signal

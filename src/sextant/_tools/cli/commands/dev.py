@@ -226,7 +226,7 @@ def _failure(error: Exception) -> click.ClickException:
     return failure
 
 
-def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connection, *, is_local: bool) -> int:
+def _run_as_containers(options: DevOptions, layout: Layout, connection: Connection, *, is_local: bool) -> int:
     from sextant._shared.foundation.errors import SextantError
     from sextant._tools.cli.compose.dev import refuse_other_flags, run_on_engine
     from sextant._tools.project.deploying.target import foreign_context
@@ -246,7 +246,7 @@ def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connec
     return code
 
 
-async def _wants_build(options: "DevOptions", synced: list[str]) -> bool:
+async def _wants_build(options: DevOptions, synced: list[str]) -> bool:
     """Ask at the terminal, if there is one, whether to build the synced edits in. No answer in time is a no."""
     import asyncio
 
@@ -268,7 +268,7 @@ def _report_interruption(remove: str, synced: list[str], *, is_local: bool) -> N
         show("note: with --build-on-exit, dev does that when it ends", err=True)
 
 
-def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: bool) -> None:
+def _print(options: DevOptions, namespace: str, registry: str, *, dockerfile: bool) -> None:
     import asyncio
 
     from sextant._shared.foundation.formats import yamlio
@@ -285,7 +285,7 @@ def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: 
         show(f"note: {note}", err=True)
 
 
-def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
+def _options(directory: Path, *, once: bool, **flags: Any) -> DevOptions:
     from sextant._tools.cli.durations import parse_duration
     from sextant._tools.project.builds.building import BuildOptions
     from sextant._tools.project.builds.contents import ManifestChoice
@@ -330,7 +330,7 @@ def _selected_context(connection: Connection, *, is_local: bool) -> tuple[list[P
     return list(paths), connection.context
 
 
-def _target(layout: Layout, connection: Connection, options: "DevOptions", **flags: Any) -> "Target":
+def _target(layout: Layout, connection: Connection, options: DevOptions, **flags: Any) -> Target:
     """Select the cluster for ``sextant dev``, starting the local one if needed.
 
     Any other cluster is refused unless it is allowed by name.
@@ -358,7 +358,7 @@ def _target(layout: Layout, connection: Connection, options: "DevOptions", **fla
 
 
 async def _run(
-    options: "DevOptions", target: "Target", mode: str, synced: list[str], *, volumes: bool, is_fixed: bool
+    options: DevOptions, target: Target, mode: str, synced: list[str], *, volumes: bool, is_fixed: bool
 ) -> None:
     """Act on the cluster. ``mode`` is the flag that says how, or "" to watch.
 
@@ -413,14 +413,14 @@ async def _run(
         await client.close()
 
 
-async def _delete(pipeline: "Pipeline", *, volumes: bool) -> None:
+async def _delete(pipeline: Pipeline, *, volumes: bool) -> None:
     for name, reason in (await pipeline.delete(volumes=volumes)).items():
         show(f"kept {name}, as {reason}", err=True)
     for name, why in (await pipeline.remove_holders(volumes=volumes)).items():
         show(f"kept {name}, as {why}: 'sextant delete' removes it", err=True)
 
 
-async def _run_once(pipeline: "Pipeline") -> None:
+async def _run_once(pipeline: Pipeline) -> None:
     from sextant._tools.dev.pipeline.failures import FailedStartError
     from sextant._tools.dev.pipeline.loop import announce
 

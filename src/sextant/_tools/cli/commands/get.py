@@ -66,8 +66,8 @@ def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any
     return session.run(connection, lambda opened: getter.run(opened, words))
 
 
-def _raw(path: str) -> "Callable[[Session], Awaitable[int]]":
-    async def work(session: "Session") -> int:
+def _raw(path: str) -> Callable[[Session], Awaitable[int]]:
+    async def work(session: Session) -> int:
         path_only, _, query = path.partition("?")
         from urllib.parse import parse_qsl
 

@@ -44,7 +44,7 @@ class _Status:
     """Why the cluster is not ready; "" if it is."""
     notes: list[str] = field(default_factory=list)
     supervisor: int | None = None
-    control_planes: "ControlPlanes | None" = None
+    control_planes: ControlPlanes | None = None
 
     @property
     def has_processes(self) -> bool:

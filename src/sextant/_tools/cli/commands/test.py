@@ -123,7 +123,7 @@ def _given(ctx: click.Context, name: str, otherwise: str) -> str:
 
 def _session_options(
     nodes: str, pod_rules: Path | None, files: tuple[str, ...], flags: dict[str, Any]
-) -> "SessionOptions":
+) -> SessionOptions:
     import asyncio
 
     from sextant._shared.kube.client.apply.manifests import fetch_manifests

@@ -5,7 +5,7 @@ import signal
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from sextant._tools.explore.run import RunSpec
     from sextant._tools.testkit.options import SessionOptions
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 _FLAGS: dict[str, dict[str, Any]] = {
     "controller": {"metavar": "COMMAND", "help": "The shell command that runs the controller to explore."},
@@ -37,7 +36,7 @@ _FLAGS: dict[str, dict[str, Any]] = {
 }
 
 
-def explore_options(command: F) -> F:
+def explore_options[F: Callable[..., Any]](command: F) -> F:
     for name, settings in reversed(_FLAGS.items()):
         command = click.option(f"--{name}", show_default=True, **settings)(command)
     text = "Repeat the command with one fault each, to find bugs in a controller. The exit code is its verdict."
@@ -54,7 +53,7 @@ def check_flags(ctx: click.Context) -> None:
         raise click.UsageError("--explore needs --controller 'COMMAND' or --local IMAGE=PROGRAM")
 
 
-def run(ctx: click.Context, read_options: Callable[[], "SessionOptions"]) -> int:
+def run(ctx: click.Context, read_options: Callable[[], SessionOptions]) -> int:
     """Explore, print the report, and return the exit code. Invalid input gives 2, since 1 means findings."""
     import asyncio
 
@@ -93,7 +92,7 @@ def run(ctx: click.Context, read_options: Callable[[], "SessionOptions"]) -> int
     return exploration.exit_code
 
 
-async def _explore(base: "RunSpec", options: "ExploreOptions") -> "Exploration":
+async def _explore(base: RunSpec, options: ExploreOptions) -> Exploration:
 
     from sextant._shared.foundation.platform import signals
     from sextant._tools.explore.explorer import Explorer

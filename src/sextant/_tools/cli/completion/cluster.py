@@ -5,7 +5,7 @@ No credential plug-in runs, since it could prompt or open a browser.
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import click
 
@@ -17,7 +17,6 @@ from sextant._tools.cli.completion.deadline import result_within
 from sextant._tools.cli.kubectl.session import USER_AGENT, Session, client_config, kubeconfig_paths
 from sextant._tools.cli.options import NAMES, Connection
 
-Result = TypeVar("Result")
 _CLUSTER_SECONDS = 2.0
 
 
@@ -60,7 +59,7 @@ def context_names(context: click.Context) -> list[str]:
     return list(kubeconfig.load(kubeconfig_paths(_connection(context))).contexts)
 
 
-def _ask(context: click.Context, question: Callable[[Session], Awaitable[Result]]) -> Result | None:
+def _ask[Result](context: click.Context, question: Callable[[Session], Awaitable[Result]]) -> Result | None:
     async def ask() -> Result | None:
         connection = _connection(context)
         config = client_config(connection, allow_exec=False)

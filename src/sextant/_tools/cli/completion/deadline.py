@@ -2,12 +2,9 @@
 
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-Result = TypeVar("Result")
 
 
-def result_within(seconds: float, work: Callable[[], Result]) -> Result | None:
+def result_within[Result](seconds: float, work: Callable[[], Result]) -> Result | None:
     """Return the result of ``work``, or None if it raises or is late. Late work goes on until the process ends."""
     results: list[Result] = []
     thread = threading.Thread(target=lambda: results.append(work()), daemon=True)

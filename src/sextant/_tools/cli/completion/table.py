@@ -6,7 +6,7 @@ import click
 
 from sextant._tools.cli.completion import local, resources
 
-Completer = Callable[[click.Context, str], Iterable[str]]
+type Completer = Callable[[click.Context, str], Iterable[str]]
 """Takes the parsed command line and the incomplete word. What does not begin with that word is dropped later."""
 
 BY_PARAMETER: dict[tuple[str, str], Completer] = {

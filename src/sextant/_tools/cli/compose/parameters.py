@@ -23,14 +23,14 @@ def parameters_of(record: type[Any]) -> list[click.Parameter]:
     return parameters
 
 
-def _type_of(field: "dataclasses.Field[Any]") -> tuple[type, bool]:
+def _type_of(field: dataclasses.Field[Any]) -> tuple[type, bool]:
     """Return the type of one value of a field, and whether the field is a tuple of those."""
     declared = get_args(field.type)[0]
     members = [member for member in get_args(declared) if member not in (NoneType, Ellipsis)]
     return members[0] if members else declared, get_origin(declared) is tuple
 
 
-def _option(field: "dataclasses.Field[Any]", flag: Flag) -> click.Option:
+def _option(field: dataclasses.Field[Any], flag: Flag) -> click.Option:
     value_type, is_repeatable = _type_of(field)
     settings: dict[str, Any] = {"default": field.default, "help": flag.summary, "hidden": not flag.summary}
     settings |= {"envvar": flag.variable, "show_envvar": flag.shows_variable}
@@ -47,7 +47,7 @@ def _option(field: "dataclasses.Field[Any]", flag: Flag) -> click.Option:
     return click.Option([*flag.names.split(), field.name], **settings)
 
 
-def _argument(field: "dataclasses.Field[Any]", argument: Argument) -> click.Argument:
+def _argument(field: dataclasses.Field[Any], argument: Argument) -> click.Argument:
     value_type, is_repeatable = _type_of(field)
     is_required = field.default is dataclasses.MISSING
     settings: dict[str, Any] = {"type": value_type, "nargs": -1 if is_repeatable else 1, "metavar": argument.metavar}

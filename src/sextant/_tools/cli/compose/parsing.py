@@ -3,7 +3,7 @@
 import contextlib
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -15,8 +15,11 @@ from sextant._tools.cli.compose.parameters import parameters_of
 from sextant._tools.cli.output import show
 from sextant._tools.compose.errors import RefusalError
 from sextant._tools.compose.flags import refuse_excluded_flags
-from sextant._tools.compose.settings import Command, Options, Settings
+from sextant._tools.compose.settings import Command, Settings
 from sextant._tools.compose.signals import interrupting
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
 
 _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 _ABSENT_VERBS = ("alpha", "bridge", "publish")
@@ -161,7 +164,7 @@ class Verb(click.Command):
         yield from words
 
 
-def run_command(command: Command[Options], settings: Settings, options: Options) -> int:
+def run_command[Options: DataclassInstance](command: Command[Options], settings: Settings, options: Options) -> int:
     """Run a command and return its exit code. The signals that end a process interrupt it."""
     refuse_excluded_flags(options)
     try:

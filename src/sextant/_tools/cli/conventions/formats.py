@@ -1,15 +1,13 @@
 """The option ``-o``, and the documents that it prints for programs."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from sextant._tools.cli.conventions.spellings import RespelledOption
 
 DOCUMENT_FORMATS = ("json", "yaml")
-
-_Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
 class FormatOption(RespelledOption):
@@ -27,9 +25,9 @@ class FormatOption(RespelledOption):
         return super().type_cast_value(ctx, value.removeprefix("=") if isinstance(value, str) else value)
 
 
-def output_option(
+def output_option[Command: Callable[..., Any]](
     *for_people: str, default: str | None = "text", text: str = "The output format."
-) -> Callable[[_Command], _Command]:
+) -> Callable[[Command], Command]:
     """Declare ``-o`` with the formats ``for_people``, by default only "text", and those for programs."""
     formats = click.Choice([*(for_people or ["text"]), *DOCUMENT_FORMATS])
     return click.option("-o", "--output", cls=FormatOption, type=formats, default=default, help=text)

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 
-def complete_command(context: click.Context, _: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def complete_command(context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Return the commands that may follow the words which ``help`` has so far."""
     assert context.parent is not None, "it is a subcommand"
     parent, words = context.parent, list(context.params.get("words") or ())

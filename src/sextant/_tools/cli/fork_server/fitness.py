@@ -18,8 +18,8 @@ _LIMITING_CONTROLLERS = {"memory", "cpu", "blkio"}
 _CLOCK_MARGIN_NS = 1_000_000_000
 """Covers the interpreter's own start, and file systems with coarse times."""
 
-Stamp = tuple[int, int] | None
-Status = dict[bytes, bytes]
+type Stamp = tuple[int, int] | None
+type Status = dict[bytes, bytes]
 
 
 class Imports:
@@ -36,7 +36,7 @@ class Imports:
         """Note the variables that the block reads, and the files of all modules but Python's own."""
         plain, read = type(os.environ), self._variables
 
-        def get_item(environment: "os._Environ[str]", name: str) -> str:
+        def get_item(environment: os._Environ[str], name: str) -> str:
             read.add(os.fsencode(name))
             return plain.__getitem__(environment, name)
 

@@ -31,7 +31,7 @@ _PLAIN_UP_SECONDS = 0.5
 _FAILED_LAST_FLUSH = 120
 """Python's own exit code for that."""
 
-HandBack = Callable[[], NoReturn]
+type HandBack = Callable[[], NoReturn]
 
 
 class _Held:

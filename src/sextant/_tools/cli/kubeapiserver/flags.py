@@ -2,13 +2,10 @@
 
 import textwrap
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import click
 
 from sextant._shared.foundation.formats.go.flags import PFLAG, FlagParser
-
-Value = TypeVar("Value")
 
 
 def _table(text: str) -> dict[str, str]:
@@ -99,7 +96,7 @@ class Flags:
             raise self.invalid(name, f"want {' or '.join(allowed)}")
         return self.text(name)
 
-    def parsed(self, name: str, parse: Callable[[str], Value]) -> Value:
+    def parsed[Value](self, name: str, parse: Callable[[str], Value]) -> Value:
         try:
             return parse(self.text(name))
         except (ValueError, TypeError, OSError) as error:

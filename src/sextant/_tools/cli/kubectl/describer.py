@@ -23,7 +23,7 @@ from sextant._tools.cli.kubectl.session import Session
 from sextant._tools.cli.kubectl.targets import Target, refuse_names_with_selectors, resolve, scope
 from sextant._tools.cli.output import show
 
-Form = Callable[[Lines, JSONObject], None]
+type Form = Callable[[Lines, JSONObject], None]
 
 FORMS: dict[tuple[str, str], Form] = {
     ("", "Pod"): describe_pod,

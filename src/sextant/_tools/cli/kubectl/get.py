@@ -25,7 +25,7 @@ else:
     status = DeferredModule("sextant._shared.kube.apimachinery.status")
     response_status = DeferredModule("sextant._shared.kube.client.response_status")
 
-Query = list[tuple[str, str]]
+type Query = list[tuple[str, str]]
 
 
 @dataclass(frozen=True, slots=True)

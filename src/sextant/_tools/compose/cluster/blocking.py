@@ -9,14 +9,12 @@ import queue
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.errors import flatten
 from sextant._tools.compose.cluster.session import Session
 from sextant._tools.compose.errors import RefusalError
 
-Result = TypeVar("Result")
-Item = TypeVar("Item")
 _INTERRUPTED = "the command was interrupted"
 
 
@@ -34,7 +32,7 @@ class BlockingSession:
         self._thread = threading.Thread(target=self._run, name="session", daemon=True)
         self._thread.start()
 
-    def call(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def call[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         job = self.begin(work)
         try:
             return job.outcome.result()
@@ -43,7 +41,7 @@ class BlockingSession:
             job.outcome.exception()
             raise
 
-    def begin(self, work: Coroutine[Any, Any, Result]) -> "Job[Result]":
+    def begin[Result](self, work: Coroutine[Any, Any, Result]) -> Job[Result]:
         job = Job[Result](self._loop)
         with self._closing:
             if self._is_closing:
@@ -72,7 +70,7 @@ class BlockingSession:
         await self.session.close()
 
 
-class Job(Generic[Result]):
+class Job[Result]:
     """A coroutine that runs on the session's loop. ``outcome`` is set once it has ended, also after ``cancel``."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -98,7 +96,7 @@ class Job(Generic[Result]):
             self.outcome.set_result(task.result())
 
 
-class Feed(Generic[Item]):
+class Feed[Item]:
     """Passes the items that a coroutine produces to the thread that iterates over them."""
 
     def __init__(self, cluster: BlockingSession) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, NamedTuple
 
-from sextant._tools.compose.backend import Backend, C
+from sextant._tools.compose.backend import Backend, Container
 from sextant._tools.compose.dispatch import open_containers, open_project
 from sextant._tools.compose.errors import RefusalError
 from sextant._tools.compose.flags import Argument, Flag, Index, OneService, OutputFile
@@ -22,7 +22,7 @@ class Route(NamedTuple):
     owner: str
     is_outward: bool
 
-    def take(self, backend: Backend[C], container: C) -> None:
+    def take[C: Container](self, backend: Backend[C], container: C) -> None:
         if self.is_outward:
             backend.copy_out(container, self.copy)
         else:
@@ -76,7 +76,7 @@ def cp(settings: Settings, options: CopyOptions) -> None:
             backend.project.output.event("", name, "Copied", details)
 
 
-def _containers(backend: Backend[C], service: str, options: CopyOptions) -> list[C]:
+def _containers[C: Container](backend: Backend[C], service: str, options: CopyOptions) -> list[C]:
     own = backend.containers([service], all=True, one_offs=True)
     containers = [one for one in own if one.state != "removing" and options.index in (0, one.number)]
     if not containers:

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Annotated
 
-from sextant._tools.compose.backend import AnonymousVolumes, Backend, C, Service
+from sextant._tools.compose.backend import AnonymousVolumes, Backend, Container, Service
 from sextant._tools.compose.context import Context
 from sextant._tools.compose.dispatch import Need, open_all_forms, open_containers
 from sextant._tools.compose.errors import RefusalError
@@ -44,7 +44,7 @@ def down(settings: Settings, options: DownOptions) -> None:
         take_down(last, options)
 
 
-def take_down(backend: Backend[C], options: DownOptions) -> None:
+def take_down[C: Container](backend: Backend[C], options: DownOptions) -> None:
     project = backend.project
     removed = []
     left = []
@@ -59,7 +59,7 @@ def take_down(backend: Backend[C], options: DownOptions) -> None:
             project.output.warn(f"{', '.join(left)} not removed: that takes --remove-orphans, or a service's --profile")
 
 
-def _is_removed(project: Context, service: Service[C], options: DownOptions) -> bool:
+def _is_removed[C: Container](project: Context, service: Service[C], options: DownOptions) -> bool:
     with_orphans = takes_orphans(project, has_flag=options.remove_orphans)
     is_chosen = project.is_chosen(service.name, options.services) or (with_orphans and project.is_orphan(service.name))
     if not service.is_one_off:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
-from sextant._tools.compose.backend import Backend, C
+from sextant._tools.compose.backend import Backend, Container
 from sextant._tools.compose.commands.execute import ProcessOptions, Words
 from sextant._tools.compose.containers.backend import ContainerBackend
 from sextant._tools.compose.context import Context
@@ -130,7 +130,7 @@ def _request(project: Context, options: RunOptions) -> Run:
     return Run(options.service, process, options.name, entrypoint, options.rm, options.use_aliases)
 
 
-def _refuse_conflicts(backend: Backend[C], options: RunOptions) -> None:
+def _refuse_conflicts[C: Container](backend: Backend[C], options: RunOptions) -> None:
     """Refuse a name or a port that one of the project's own containers has. The engine would move the port."""
     project = backend.project
     entries = project.definition.services[options.service].get("ports", ()) if project.definition else ()

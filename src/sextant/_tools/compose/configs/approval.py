@@ -38,7 +38,7 @@ def approve_unasked(plan: ProjectPlan, keys: Collection[str], engine: Engine, ow
 def approve(
     plan: ProjectPlan,
     keys: Collection[str],
-    trust: "Trust",
+    trust: Trust,
     server: str,
     engine: Engine,
     progress: Callable[[str], None],
@@ -97,7 +97,7 @@ def _admit(service: ServicePlan) -> None:
         create_folder(Path(mount["Within"]))
 
 
-def _concern(service: ServicePlan, privileges: list[Privilege]) -> "Concern":
+def _concern(service: ServicePlan, privileges: list[Privilege]) -> Concern:
     from sextant._tools.project.trust.review import Concern
 
     wanted = [f"{privilege.key} {privilege.value}".rstrip() for privilege in privileges]

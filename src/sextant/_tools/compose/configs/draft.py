@@ -30,7 +30,7 @@ def ignored(key: str, value: object, reason: str) -> Dropped:
 class Draft:
     """Fills a ``plan``. ``other`` returns the finished draft of a service that this one depends on."""
 
-    def __init__(self, plan: ServicePlan, other: Callable[[str], "Draft"]) -> None:
+    def __init__(self, plan: ServicePlan, other: Callable[[str], Draft]) -> None:
         self.plan = plan
         self.other = other
         self.model = translate_service(plan.definition.services.get(plan.key, {}))

@@ -32,16 +32,16 @@ class ContainerBackend(ContainerLifecycle):
     """``Backend`` documents the methods that workloads have too. A ``takeover`` ends those of ``dev``."""
 
     ps_headers: Mapping[str, str] = describing.PS_HEADERS
-    _convergence: "Convergence"
+    _convergence: Convergence
     """That of the last ``create``, which knows how to make a one-off."""
 
-    def __init__(self, project: Project, takeover: "Takeover | None" = None) -> None:
+    def __init__(self, project: Project, takeover: Takeover | None = None) -> None:
         super().__init__(project)
         self._takeover = takeover
         self.inherited = takeover.running if takeover else []
         """The services that ran as workloads when the command began."""
 
-    def chosen(self, definition: Definition, creation: "Creation") -> list[str]:
+    def chosen(self, definition: Definition, creation: Creation) -> list[str]:
         """Return the services that get containers: those that the command asks for, and the inherited ones."""
         inherited = definition.with_dependencies(name for name in self.inherited if name in definition.services)
         return list(dict.fromkeys([*creation.chosen(definition), *inherited]))
@@ -111,7 +111,7 @@ class ContainerBackend(ContainerLifecycle):
         """Wait for the end of a container's run, and return its exit code."""
         return int(self.project.engine.post(f"{container.path}/wait")["StatusCode"])
 
-    def create(self, creation: "Creation") -> list[Service[Container]]:
+    def create(self, creation: Creation) -> list[Service[Container]]:
         """Get the approvals and images of the chosen services, and make or replace their containers. Start none."""
         from sextant._tools.compose.convergence.creation import Convergence
 
@@ -120,10 +120,10 @@ class ContainerBackend(ContainerLifecycle):
         self._convergence = Convergence(self, self.chosen(self.project.definition, creation), creation)
         return services_of(self._convergence.run())
 
-    def prepare_run(self, creation: "Creation") -> list[Service[Container]]:
+    def prepare_run(self, creation: Creation) -> list[Service[Container]]:
         return self.create(creation)
 
-    def watch(self, creation: "Creation", printer: Printer, *, starts: bool, keeps_dependencies: bool) -> None:
+    def watch(self, creation: Creation, printer: Printer, *, starts: bool, keeps_dependencies: bool) -> None:
         """Sync or rebuild services as their files change, after building and starting them. This does not return.
 
         With ``keeps_dependencies``, a dependency that exists and has no rules need not be brought up to date.

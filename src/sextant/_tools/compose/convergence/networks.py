@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 class Networks:
     """The planned networks. ``names`` has the engine's name for each key, also before the network exists."""
 
-    def __init__(self, project: Project, plans: Mapping[str, "NetworkPlan"]) -> None:
+    def __init__(self, project: Project, plans: Mapping[str, NetworkPlan]) -> None:
         self._project = project
         self._plans = plans
         self._live = {network["Name"]: network for network in project.engine.get("/networks")}

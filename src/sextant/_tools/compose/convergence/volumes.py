@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 class Volumes:
     """The planned volumes. ``names`` has the engine's name for each key whose volume exists."""
 
-    def __init__(self, project: Project, plans: Mapping[str, "VolumePlan"]) -> None:
+    def __init__(self, project: Project, plans: Mapping[str, VolumePlan]) -> None:
         self._project = project
         self._plans = plans
         self._live = list_volumes(project) if plans else {}
         self.names = {key: name for key, plan in plans.items() if (name := self._find(plan))}
 
-    def _find(self, plan: "VolumePlan") -> str:
+    def _find(self, plan: VolumePlan) -> str:
         for name, volume in self._live.items():
             if plan.claim and claim_of(self._project, volume) == plan.claim:
                 return name
@@ -38,7 +38,7 @@ class Volumes:
                 return name
         return plan.name if self._is_unmanaged(plan.name) and not self._is_of_other_folder(plan) else ""
 
-    def _is_of_other_folder(self, plan: "VolumePlan") -> bool:
+    def _is_of_other_folder(self, plan: VolumePlan) -> bool:
         """Whether Docker Compose has made the volume of that name for a namesake, and the project does not share it."""
         live = self._live[plan.name]
         project = self._project
@@ -76,12 +76,12 @@ class Volumes:
                 )
         self._live = list_volumes(self._project)  # a claim's twin may have been replaced
 
-    def _has_claim_and_volume(self, plan: "VolumePlan") -> bool:
+    def _has_claim_and_volume(self, plan: VolumePlan) -> bool:
         """Whether the project has a volume from each Compose under one name, as 0.4.0 allowed."""
         is_of_docker_compose = self._is_unmanaged(plan.name) and self._project.owns(self._live[plan.name])
         return is_of_docker_compose and self._find(plan) != plan.name
 
-    def _warn_of_unused(self, plan: "VolumePlan") -> None:
+    def _warn_of_unused(self, plan: VolumePlan) -> None:
         self._project.output.warn(
             f'volume "{plan.name}" exists twice: the claim {plan.claim} is mounted, and not the volume of Docker '
             f"Compose. Copy what you need of it, and then run 'docker volume remove {plan.name}'"

@@ -22,7 +22,7 @@ import orjson
 
 from sextant._shared.foundation.errors import SextantError
 
-Params = Mapping[str, object] | None
+type Params = Mapping[str, object] | None
 """A query. None is left out, a dict such as ``filters`` becomes JSON, and a list repeats its name."""
 STDOUT, STDERR = 1, 2
 NOT_FOUND, CONFLICT, LOCKED = 404, 409, 423

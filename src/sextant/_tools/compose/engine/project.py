@@ -20,7 +20,7 @@ from sextant._tools.compose.definition import Definition
 from sextant._tools.compose.engine.client import Engine, NoEngineError, Stream
 from sextant._tools.compose.settings import Settings
 
-Place = tuple[str, str]
+type Place = tuple[str, str]
 """The name and namespace of a project's record. Unlike Compose's name, no two projects share them."""
 
 

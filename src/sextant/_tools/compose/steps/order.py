@@ -5,15 +5,15 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from graphlib import CycleError, TopologicalSorter
 
-from sextant._tools.compose.backend import C, Dependencies, Service
+from sextant._tools.compose.backend import Container, Dependencies, Service
 from sextant._tools.compose.context import Context
 from sextant._tools.compose.threads import Background
 
-Graph = Mapping[str, Dependencies]
+type Graph = Mapping[str, Dependencies]
 """By service, the entries of its ``depends_on`` for the other services of the graph."""
 
 
-def graph_of(project: Context, services: Iterable[Service[C]], others: Iterable[str] = ()) -> Graph:
+def graph_of[C: Container](project: Context, services: Iterable[Service[C]], others: Iterable[str] = ()) -> Graph:
     """Return the graph of some services that exist, and of ``others`` that only the Compose files have."""
     graph: dict[str, Dependencies] = {key: {} for key in others}
     for service in services:

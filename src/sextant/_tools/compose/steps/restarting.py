@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Sequence
 
-from sextant._tools.compose.backend import Backend, C, Service
+from sextant._tools.compose.backend import Backend, Container, Service
 from sextant._tools.compose.steps.order import Graph, dependents, graph_of, in_order, reachable
 from sextant._tools.compose.steps.selecting import chosen_services
 from sextant._tools.compose.steps.starting import Starter
@@ -10,7 +10,7 @@ from sextant._tools.compose.steps.stopping import dependents_first
 from sextant._tools.compose.threads import in_parallel
 
 
-def restart_services(
+def restart_services[C: Container](
     backend: Backend[C], named: Collection[str], grace_seconds: int | None, *, with_dependents: bool = True
 ) -> None:
     """Restart the ``named`` services, or else all, and perhaps those that follow them."""
@@ -19,13 +19,15 @@ def restart_services(
     backend.restart_all(services, grace_seconds)
 
 
-def _followed(backend: Backend[C]) -> Graph:
+def _followed[C: Container](backend: Backend[C]) -> Graph:
     """Return the active services, each with those of its dependencies that have ``restart: true``."""
     graph = graph_of(backend.project, chosen_services(backend, ()))
     return {key: {name: entry for name, entry in needs.items() if entry.get("restart")} for key, needs in graph.items()}
 
 
-def restart_in_place(backend: Backend[C], services: Sequence[Service[C]], restart: Callable[[C], None]) -> None:
+def restart_in_place[C: Container](
+    backend: Backend[C], services: Sequence[Service[C]], restart: Callable[[C], None]
+) -> None:
     """Call ``restart`` for each container, once the dependencies that its service follows are met again."""
     followed = _followed(backend)
     starter = Starter(backend, services)
@@ -43,7 +45,9 @@ def restart_in_place(backend: Backend[C], services: Sequence[Service[C]], restar
     in_order(order, restart_service, starter.cancel)
 
 
-def stop_and_start(backend: Backend[C], services: Sequence[Service[C]], grace_seconds: int | None) -> None:
+def stop_and_start[C: Container](
+    backend: Backend[C], services: Sequence[Service[C]], grace_seconds: int | None
+) -> None:
     """Stop all services, and then start them. Each waits for all its dependencies, but needs only the followed ones."""
     for service in services:
         backend.project.output.report(service.containers, "Restarting")

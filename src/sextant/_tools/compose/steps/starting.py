@@ -8,11 +8,10 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Generic
 
 from sextant._shared.foundation.formats.go.durations import format_nanoseconds
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._tools.compose.backend import C, Dependencies, Lifecycle, Service, Status
+from sextant._tools.compose.backend import Container, Dependencies, Lifecycle, Service, Status
 from sextant._tools.compose.errors import RefusalError
 from sextant._tools.compose.steps.order import Graph, graph_of, in_order
 from sextant._tools.compose.threads import Background
@@ -28,7 +27,7 @@ class _UnmetError(RefusalError):
     """A condition can no longer come true."""
 
 
-class Starter(Generic[C]):
+class Starter[C: Container]:
     """Starts some services, or waits for them. A dependency that is not among them is not waited for."""
 
     def __init__(self, backend: Lifecycle[C], services: Sequence[Service[C]], graph: Graph | None = None) -> None:

@@ -65,7 +65,7 @@ class WorkloadBackend(WorkloadLifecycle):
 
     # --- changing -----------------------------------------------------------------------------------------------------
 
-    def prepare_run(self, creation: "Creation") -> list[Service[Container]]:
+    def prepare_run(self, creation: Creation) -> list[Service[Container]]:
         session = self.project
         if not (own := self.call(self.workloads([creation.one_off]))):
             raise RefusalError(

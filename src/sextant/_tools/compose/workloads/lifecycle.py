@@ -156,7 +156,7 @@ def _newest(namesakes: Sequence[ProjectService]) -> ProjectService:
     return max(reversed(namesakes), key=lambda service: meta.creation_timestamp(service.workload) or "")
 
 
-def application_data(session: Session) -> "ApplicationData":
+def application_data(session: Session) -> ApplicationData:
     from sextant._tools.project.copy_back.application_data import ApplicationData
 
     tell = partial(show, err=True)

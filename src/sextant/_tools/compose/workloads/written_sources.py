@@ -60,7 +60,7 @@ async def copying_back(
         show(f"warning: {_NOT_COPIED}: {failure}", err=True)
 
 
-async def _finish(copier: "CopyBack") -> str:
+async def _finish(copier: CopyBack) -> str:
     """Copy the files and name them. Return what has failed, or ""."""
     from sextant._tools.project.copy_back import copy_scope, names
 
@@ -78,7 +78,7 @@ async def _finish(copier: "CopyBack") -> str:
 
 async def _begin(
     client: RestClient, pod: JSONObject, container: str, kubeconfigs: Sequence[Path], *, is_last: bool
-) -> "CopyBack | None":
+) -> CopyBack | None:
     if sys.platform != "linux":
         raise ExecError("its project was deployed from another machine")
     from sextant._tools.project.copy_back import CopyBack, Occasion, Sources, copy_scope

@@ -14,7 +14,7 @@ from sextant._tools.project.builds.building import recipe_port
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.sources.python_project import PythonProject
 
-CopyImage = Callable[[str], Awaitable[str]]
+type CopyImage = Callable[[str], Awaitable[str]]
 """Copies a base image to where runs can pull it, and returns its name there."""
 _NOT_THE_PROJECT = frozenset({"docs", "doc", "tests", "test", "examples", "example", "scripts", "tools", "hack"})
 

@@ -48,7 +48,7 @@ class Stages:
     """Why the steps cannot run the project's tests; "" if they can, or it has none."""
 
     @classmethod
-    def begin(cls, choices: Choices, default_port: int) -> "Stages":
+    def begin(cls, choices: Choices, default_port: int) -> Stages:
         return cls(default_port) if choices.port is None else cls(choices.port, is_port_given=True)
 
     def add(self, name: str, task: str, workspaces: str, **params: Value) -> None:

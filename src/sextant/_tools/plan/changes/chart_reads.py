@@ -7,7 +7,7 @@ The scan follows ``with`` blocks and variables that stand for a value. A value t
 import re
 from dataclasses import dataclass, field
 
-KeyPath = tuple[str, ...]
+type KeyPath = tuple[str, ...]
 
 _OPERAND = re.compile(r"(?<![\w)\"])(?:\$\w*+(?:\.\w++)*+|(?:\.\w++)++|\.)")
 _PARENTHESIZED = re.compile(r"\(\s*+([$.][\w.]*+)\s*+\)")

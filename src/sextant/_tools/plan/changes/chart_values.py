@@ -35,7 +35,7 @@ class Chart:
     metadata: JSONObject
     defaults: JSONObject
     texts: list[str]
-    subcharts: "Mapping[str, Chart]"
+    subcharts: Mapping[str, Chart]
     definitions: tuple[bytes, ...] = ()
     """The files of ``crds/``."""
 
@@ -61,7 +61,7 @@ class Chart:
     def is_library(self) -> bool:
         return self.metadata.get("type") == "library" or self.metadata.get("name") == "common"
 
-    def subchart(self, key: str) -> "Chart | None":
+    def subchart(self, key: str) -> Chart | None:
         return self.subcharts.get(self.dependencies.get(key, {}).get("name", ""))
 
 

@@ -12,7 +12,7 @@ from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan.consequences.transition import Transition
 from sextant._tools.plan.report import Entry
 
-FieldPath = tuple[str, ...]
+type FieldPath = tuple[str, ...]
 
 
 def notes(transition: Transition) -> Iterator[Entry]:

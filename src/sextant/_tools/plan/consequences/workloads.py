@@ -44,7 +44,7 @@ _GATED = "That depends on a controller that was not run."
 _CLAIM = re.compile(r'persistentvolumeclaim "([^"]+)"')
 _VARYING = re.compile(r'[Pp]ods? "[^"]*"|\b\d[\w.]*')
 
-Causes = dict[ObjectRef, dict[str, Finding]]
+type Causes = dict[ObjectRef, dict[str, Finding]]
 """Each failing workload's findings, by their causes without amounts and pod names."""
 
 

@@ -20,7 +20,7 @@ from sextant._systems.kubernetes.apiserver.objects.verbs import Commit
 from sextant._systems.kubernetes.apiserver.persistence.encoded import decode, encode
 from sextant._systems.kubernetes.apiserver.persistence.keys import object_key, resource_prefix
 
-Subscriber = Callable[[JSONObject | None, JSONObject | None], None]
+type Subscriber = Callable[[JSONObject | None, JSONObject | None], None]
 
 SHARED_RESOURCES = (
     resources.PODS,

@@ -21,7 +21,7 @@ _RUNS_PODS = frozenset({"replicas", "instances", "containers", "tolerations", "a
 """The fields that show that an operator makes pods of an object: at the top of its spec's schema, or anywhere in it."""
 _COMES_FROM_OUTSIDE = re.compile(r"dataFrom|encrypted\w*")
 
-_Leaf = tuple[tuple[str, ...], str, bool]
+type _Leaf = tuple[tuple[str, ...], str, bool]
 """The keys and list positions that lead to a value, the value, and whether the schema describes it."""
 
 

@@ -18,7 +18,7 @@ from sextant._tools.plan.gitops.model import RenderError
 from sextant._tools.plan.gitops.versions import highest
 from sextant._tools.plan.tools import UnavailableError
 
-Contents = dict[str, bytes]
+type Contents = dict[str, bytes]
 
 MAX_DEPTH = 10
 _REFERENCES = ("$ref", "$dynamicRef", "$recursiveRef")

@@ -60,7 +60,7 @@ class Footprint:
     hinted_folders: frozenset[str] = frozenset()
     """The folders of the owners that only a template or values declare. "." may be any folder."""
 
-    def differences(self, other: "Footprint") -> list[str]:
+    def differences(self, other: Footprint) -> list[str]:
         """Return the paths of the files that only one has, or that differ."""
         return sorted({name for name, _ in self.files.items() ^ other.files.items()})
 
@@ -77,7 +77,7 @@ class _Text:
     hinted_folders: frozenset[str]
 
     @classmethod
-    def of(cls, data: bytes) -> "_Text":
+    def of(cls, data: bytes) -> _Text:
         text = searchable_text(data).replace("\\n", "\n")  # YAML in JSON
         words = frozenset(_WORD.findall(_REFERENCED_SOURCE.sub("", text)))
         return cls(

@@ -149,7 +149,7 @@ class Policy:
     upgrade_method: str = ""
     """If ``is_server_side`` is only for an install: whether it is "enabled", "disabled" or "auto" for an upgrade."""
 
-    def applying(self, *, by_server: bool) -> "Policy":
+    def applying(self, *, by_server: bool) -> Policy:
         return replace(self, is_server_side=lambda _obj: by_server)
 
 

@@ -26,7 +26,7 @@ from sextant._tools.plan.gitops.sourceignore import SourceIgnore
 from sextant._tools.plan.gitops.sources import Sources
 from sextant._tools.plan.tools import UnavailableError
 
-Inflate = Callable[[Path, Path, JSONObject, JSONObject], Awaitable[list[JSONObject]]]
+type Inflate = Callable[[Path, Path, JSONObject, JSONObject], Awaitable[list[JSONObject]]]
 """Renders a chart, given the tree, the kustomization's folder, the entry of ``helmCharts`` and ``helmGlobals``."""
 
 FILE_NAMES = ("kustomization.yaml", "kustomization.yml", "Kustomization")

@@ -60,7 +60,7 @@ class Outcome:
         """The files on which it may depend. Only for an outcome that is resolved."""
         return self.footprints.of(self.owner, filter(None, self.inputs.values()), reads_commit=self.reads_commit)
 
-    def is_same(self, other: "Outcome | None") -> bool:
+    def is_same(self, other: Outcome | None) -> bool:
         """Whether both are known to deploy the same, even if that could not be rendered."""
         if other is None or self.policy.is_suspended != other.policy.is_suspended:
             return False
@@ -74,7 +74,7 @@ class Outcome:
         return self.footprint.is_complete and self.footprint == other.footprint
 
 
-Commit = dict[ObjectRef, Outcome]
+type Commit = dict[ObjectRef, Outcome]
 """The outcomes of a walk, by owner."""
 
 

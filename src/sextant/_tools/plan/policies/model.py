@@ -41,13 +41,13 @@ class Request:
     subject: ObjectRef
     other_versions: tuple[str, ...] = ()
     """The other API versions in which the cluster serves the resource."""
-    origin: "Request | None" = None
+    origin: Request | None = None
     """For a pod or a claim, the change's write of its workload."""
     may_be_mutated: bool = False
     """If set, the object's labels and annotations are unknown, and selecting by them is undecided."""
 
     @property
-    def lineage(self) -> "list[Request]":
+    def lineage(self) -> list[Request]:
         """The requests in which a mutation could change this one's object."""
         return [self, self.origin] if self.origin else [self]
 

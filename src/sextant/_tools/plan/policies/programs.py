@@ -3,7 +3,6 @@
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from sextant._shared.foundation.children.processes import temporary_directory
 from sextant._shared.foundation.platform.processes import which
@@ -12,8 +11,7 @@ from sextant._tools.plan.policies.model import UndecidedError
 from sextant._tools.plan.policies.sandbox import run_sandboxed
 from sextant._tools.plan.tools import Tools, UnavailableError
 
-Question = TypeVar("Question")
-Answer = str | UndecidedError | None
+type Answer = str | UndecidedError | None
 """A violation's message, the reason for no verdict, or None for a request that complies."""
 
 
@@ -21,7 +19,7 @@ class PendingError(UndecidedError):
     """The program has not been run on this question yet."""
 
 
-class Program(ABC, Generic[Question]):
+class Program[Question](ABC):
     """A policy engine's program. It collects questions, so that few runs answer them all.
 
     A rule asks once before ``run``, and again after it.

@@ -53,7 +53,7 @@ _BUILD_FILES = (*FILE_NAMES, ".dockerignore", ".containerignore", "Dockerfile.do
 BUILD_INPUTS = (*_BUILD_FILES, *python_project.BUILD_FILES)
 """The files of a source folder that say how it is built."""
 
-Destinations = Callable[[str], list[str] | None]
+type Destinations = Callable[[str], list[str] | None]
 """Maps a source file to its paths in the image, or to None if changing it requires a rebuild."""
 
 

@@ -90,8 +90,8 @@ class Release:
     artifacts: dict[str, Artifact]
     build_ids: dict[str, str]
     sync_tokens: dict[str, str] = field(default_factory=dict)
-    endpoints: list["Endpoint"] = field(default_factory=list)
-    applied: list["Applied"] = field(default_factory=list)
+    endpoints: list[Endpoint] = field(default_factory=list)
+    applied: list[Applied] = field(default_factory=list)
     sync_obstacles: dict[str, str] = field(default_factory=dict)
     """By source, why its containers do not support file sync."""
     pulled_configs: dict[str, JSONObject] = field(default_factory=dict)

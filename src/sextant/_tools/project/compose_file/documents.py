@@ -15,7 +15,7 @@ MAX_DEPTH = 50
 _MERGE_TAGS = ("!reset", "!override")
 _CHARACTERS_PER_VALUE = 50
 
-KeyPath = tuple[str | int, ...]
+type KeyPath = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)

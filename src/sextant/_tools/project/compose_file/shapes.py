@@ -55,7 +55,7 @@ class Location:
     tally: Tally
     keys: tuple[str | int, ...] = ()
 
-    def __truediv__(self, key: str | int) -> "Location":
+    def __truediv__(self, key: str | int) -> Location:
         self.count(1)
         return Location(self.file, self.tally, (*self.keys, key))
 
@@ -282,7 +282,7 @@ class Key(NamedTuple):
     """The path of the field in Docker's model that gets the value. Of two keys for one field, the later counts."""
     convert: Callable[[Any], Any] | None = None
     """What turns the value into that of the field. It must accept whatever ``shape`` does."""
-    entries: "Keys | None" = None
+    entries: Keys | None = None
     """If the value is a list or mapping of records, the keys by which each is translated."""
     read_by: str = ""
     """What honours a key for which Docker's model has no field."""
@@ -294,7 +294,7 @@ class Key(NamedTuple):
     """Whether workloads may do without a key that containers honour, as it protects nothing and changes no result."""
 
 
-Keys = Mapping[str, Key]
+type Keys = Mapping[str, Key]
 """The keys of a record, by their dotted paths."""
 
 

@@ -18,11 +18,11 @@ from typing import Literal, NamedTuple
 from sextant._tools.project.copy_back.names import is_relative
 from sextant._tools.project.errors import DevError
 
-Execute = Callable[[list[str], bytes], Awaitable[bytes]]
+type Execute = Callable[[list[str], bytes], Awaitable[bytes]]
 """Runs the supervisor in the container with arguments and input, and returns its output."""
-Digests = dict[str, str]
+type Digests = dict[str, str]
 """SHA-256 digests by file name."""
-VersionList = Literal["settled", "shared", "aside"]
+type VersionList = Literal["settled", "shared", "aside"]
 """The lists that a container keeps of its files' versions; see docs/format/node.md."""
 
 # Prints the time of the first start, the entries, and the errors, with a NUL between them. Without a mark of the start,

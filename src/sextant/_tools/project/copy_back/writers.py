@@ -77,7 +77,7 @@ class Writer:
         """When its pod was created, as a timestamp that sorts by time."""
         return str(self.pod["metadata"].get("creationTimestamp", ""))
 
-    def has_role_of(self, other: "Writer") -> bool:
+    def has_role_of(self, other: Writer) -> bool:
         """Whether both are versions of one container."""
         return (self.source, self.container["name"]) == (other.source, other.container["name"])
 

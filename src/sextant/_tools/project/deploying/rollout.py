@@ -38,7 +38,7 @@ _CRASH_LOOP_SECONDS = 60.0
 _RECOVERY_SECONDS = 10.0
 """By how much such a container must outlast that run."""
 
-Apply = Callable[[list[JSONObject]], Awaitable[Sequence[Applied]]]
+type Apply = Callable[[list[JSONObject]], Awaitable[Sequence[Applied]]]
 
 
 class Rollout:

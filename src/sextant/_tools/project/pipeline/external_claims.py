@@ -78,7 +78,7 @@ def _made_by(objects: Sequence[JSONObject], names: set[str]) -> set[str]:
     return {name for name in names if name in declared or name.rstrip(string.digits) in prefixes}
 
 
-async def require_external(client: RestClient, project: "Project", namespace: str, node: str | None = "") -> None:
+async def require_external(client: RestClient, project: Project, namespace: str, node: str | None = "") -> None:
     """Raise unless each external volume that the project mounts has a claim: here, in ``default``, or of a project.
 
     ``node`` is the local cluster's. In another cluster it is None, and only a claim in ``namespace`` counts.
@@ -91,7 +91,7 @@ async def require_external(client: RestClient, project: "Project", namespace: st
             raise missing_external(name, namespace)
 
 
-async def share_client_volumes(client: RestClient, project: "Project", namespace: str, approver: "Approver") -> None:
+async def share_client_volumes(client: RestClient, project: Project, namespace: str, approver: Approver) -> None:
     """Give ``namespace`` a twin of each of the project's volumes that a Docker client has made, after an approval.
 
     A claim that the namespace has of its own takes precedence.

@@ -28,10 +28,10 @@ class Boundary:
     allowed: tuple[Path, ...] = ()
 
     @classmethod
-    def of(cls, project: Path, allowed: Iterable[Path] = ()) -> "Boundary":
+    def of(cls, project: Path, allowed: Iterable[Path] = ()) -> Boundary:
         return cls(_real(project)).allowing(*allowed)
 
-    def allowing(self, *paths: Path) -> "Boundary":
+    def allowing(self, *paths: Path) -> Boundary:
         """Return this boundary extended by ``paths`` and all that is below them."""
         return Boundary(self.root, (*self.allowed, *map(_real, paths)))
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from sextant._shared.images.building.dockerignore import DockerIgnore
 
-Snapshot = Mapping[Path, tuple[int, ...]]
+type Snapshot = Mapping[Path, tuple[int, ...]]
 """For each file, its modification time, size, inode and mode."""
 EMPTY_FOLDER: tuple[int, ...] = (0, 0, 0, stat.S_IFDIR)
 """What a whole snapshot has for such a folder."""

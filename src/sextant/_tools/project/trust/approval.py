@@ -14,7 +14,7 @@ from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests.workloads import describe
 from sextant._tools.project.trust.review import Concern
 
-Confirm = Callable[[str], Awaitable[bool]]
+type Confirm = Callable[[str], Awaitable[bool]]
 """Asks the user a question, and returns whether the answer is yes."""
 
 

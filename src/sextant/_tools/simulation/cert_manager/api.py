@@ -1,7 +1,7 @@
 """The kinds of ``cert-manager.io/v1``. The structs list the supported fields, and any other field is refused."""
 
 import base64
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -26,7 +26,6 @@ _MIN_RENEW_BEFORE_SECONDS = 300
 _MAX_COMMON_NAME_BYTES = 64
 
 Name = Annotated[str, msgspec.Meta(min_length=1)]
-S = TypeVar("S", bound="_Fields")
 
 
 class NotReadyError(SextantError):
@@ -142,7 +141,7 @@ class CertificateSpec(_Fields, frozen=True):
         return self.duration_seconds / 3
 
 
-def spec_of(obj: JSONObject, kind: type[S]) -> S:
+def spec_of[S: _Fields](obj: JSONObject, kind: type[S]) -> S:
     """Return an object's spec. Raise NotReadyError, with the field's name, if it is invalid or not supported."""
     try:
         return msgspec.convert(_without_nulls(obj.get("spec")), kind)

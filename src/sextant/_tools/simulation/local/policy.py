@@ -12,7 +12,7 @@ from pathlib import Path
 from sextant._shared.foundation.formats.jsonio import JSONMapping
 from sextant._tools.simulation.local.programs import INTERPRETER, SHELL, LocalProgram
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 _SEARCH_PATHS = ("PATH", "LD_LIBRARY_PATH", "PYTHONPATH", "NODE_PATH", "CLASSPATH", "VIRTUAL_ENV", "JAVA_HOME")
 _INHERITED_PATHS = (*_SEARCH_PATHS, "GOCOVERDIR")

@@ -18,7 +18,7 @@ from sextant._tools.simulation.local import policy
 from sextant._tools.simulation.local.network import LOOPBACK, PodNetwork
 from sextant._tools.simulation.local.programs import LocalProgram
 
-Execute = Callable[[Sequence[str]], Awaitable[str]]
+type Execute = Callable[[Sequence[str]], Awaitable[str]]
 """Runs a command line of this machine in the container, and returns the failure or ""."""
 
 _HOOKS = ("postStart", "preStop")

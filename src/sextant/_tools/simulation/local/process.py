@@ -28,12 +28,12 @@ class ProgramState:
 
     program: LocalProgram
     access: ApiAccess
-    processes: "set[LocalProcess]" = field(default_factory=set)
+    processes: set[LocalProcess] = field(default_factory=set)
     has_run: bool = False
     obstacle: str = ""
     """Why one of its containers cannot start or become ready."""
     output: deque[str] = field(default_factory=lambda: deque(maxlen=_KEPT_LINES))
-    on_exit: "Callable[[LocalProcess, int], Awaitable[bool]] | None" = None
+    on_exit: Callable[[LocalProcess, int], Awaitable[bool]] | None = None
     """Is given an exit code, and returns whether to start the process again at once, unknown to the kubelet."""
 
 

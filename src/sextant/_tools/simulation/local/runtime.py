@@ -32,7 +32,7 @@ from sextant._tools.simulation.local.probes import HandlerRunner
 from sextant._tools.simulation.local.process import LocalProcess, ProgramState
 from sextant._tools.simulation.runtime import SimulatedRuntime
 
-PodLookup = Callable[[str], tuple[JSONObject, PodServices] | None]
+type PodLookup = Callable[[str], tuple[JSONObject, PodServices] | None]
 """Returns the pod with a UID and its node's services, or None while the node is lost."""
 
 _KILLED = 128 + signal.SIGKILL

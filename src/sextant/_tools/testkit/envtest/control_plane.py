@@ -156,7 +156,7 @@ def _workers(
     )
 
 
-def _controllers(config: ServerConfig, names: tuple[str, ...]) -> "controller_context.ControllersConfig":
+def _controllers(config: ServerConfig, names: tuple[str, ...]) -> controller_context.ControllersConfig:
     """Leave out what envtest suites do not expect: writes to their own Nodes, and a ConfigMap that no pod mounts."""
     names = (*names, "-ttl-controller", "-node-ipam-controller")
     tls = _listener(config).tls

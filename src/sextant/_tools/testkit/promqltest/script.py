@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from sextant._shared.foundation.formats.regex import PatternError, Regex
 from sextant._shared.promlib.model.durations import parse_duration
@@ -101,7 +101,7 @@ class Evaluation:
     """Start, end and step of the samples that a range vector is expected to have."""
 
 
-Command: TypeAlias = Load | Clear | Evaluation
+type Command = Load | Clear | Evaluation
 
 
 def parse_script(text: str) -> list[Command]:

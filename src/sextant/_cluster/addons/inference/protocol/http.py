@@ -4,7 +4,7 @@ import json
 import math
 import re
 import zlib
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 from urllib.parse import unquote
 
 import msgspec
@@ -22,7 +22,6 @@ from sextant._shared.wire.http.messages import BodyTooLargeError, Request, Respo
 JSON_LENGTH = "inference-header-content-length"
 _MODEL = re.compile(r"/v2/(repository/)?models/([^/]+)(?:/versions/([^/]+))?(?:/([a-z]+))?")
 _GZIP_OR_ZLIB = 47
-T = TypeVar("T")
 
 
 class _Input(Struct):
@@ -145,7 +144,7 @@ class HttpProtocol:
         return _answer({"model_name": name, **({"id": asked.id} if asked.id else {})}, prediction, binary)
 
 
-def _parse(text: bytes, kind: type[T]) -> T:
+def _parse[T](text: bytes, kind: type[T]) -> T:
     try:
         try:
             return msgspec.json.decode(text or b"{}", type=kind)

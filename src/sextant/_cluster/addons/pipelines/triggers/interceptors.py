@@ -14,9 +14,9 @@ from sextant._cluster.addons.pipelines.triggers import expressions
 from sextant._cluster.addons.pipelines.triggers.event import Event, FilteredError, TriggerError, UnauthenticatedError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 
-SecretReader = Callable[[str, str], Awaitable[bytes]]
+type SecretReader = Callable[[str, str], Awaitable[bytes]]
 """Returns a value of a Secret in the trigger's namespace, by the Secret's name and the key."""
-ReferenceLister = Callable[[str], Awaitable[dict[str, str]]]
+type ReferenceLister = Callable[[str], Awaitable[dict[str, str]]]
 """Returns the commit of each branch and tag of a repository, by the repository's URL."""
 GIT_HEAD = "git-head"
 

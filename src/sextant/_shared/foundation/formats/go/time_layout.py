@@ -27,7 +27,7 @@ class NanoTime(datetime):
     extra_nanoseconds = 0
 
     @classmethod
-    def from_unix(cls, nanoseconds: int) -> "NanoTime":
+    def from_unix(cls, nanoseconds: int) -> NanoTime:
         time = cls(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=nanoseconds // 1000)
         time.extra_nanoseconds = nanoseconds % 1000
         return time

@@ -24,9 +24,9 @@ _PATIENCE_SECONDS = 5.0
 _QUIET_SECONDS = 3.0
 """How long a request waits for a whole file before it follows the download. Only until then can it be told a reason."""
 
-Fill = Callable[[Path], Awaitable[None]]
+type Fill = Callable[[Path], Awaitable[None]]
 """Writes and verifies a file, or raises ``ProxyError``."""
-Receive = Callable[[Download], Awaitable[None]]
+type Receive = Callable[[Download], Awaitable[None]]
 """Receives and verifies a download, or raises ``ProxyError``."""
 
 

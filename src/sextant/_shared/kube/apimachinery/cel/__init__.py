@@ -38,7 +38,7 @@ __all__ = [
     "type_of_schema",
 ]
 
-_Foresee = Callable[[Mapping[str, Any]], MinimumCost]
+type _Foresee = Callable[[Mapping[str, Any]], MinimumCost]
 
 
 class Program:

@@ -20,7 +20,7 @@ _EQUALITY_COSTS: Final = {
     "kubernetes.NamedFormat": 7,
 }
 
-_Call = tuple[int, int | None]
+type _Call = tuple[int, int | None]
 """The cost, and the result's size if the function has a formula for it."""
 _CONSTANT: Final[_Call] = (1, None)
 

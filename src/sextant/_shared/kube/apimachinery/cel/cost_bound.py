@@ -13,7 +13,7 @@ from sextant._shared.kube.apimachinery.cel.syntax import Call, Comprehension, Le
 from sextant._shared.kube.apimachinery.cel.values import EvaluationError, Lazy
 
 _UNKNOWN: Final = object()
-_Known = dict[str, Any]
+type _Known = dict[str, Any]
 
 
 class MinimumCost(NamedTuple):
@@ -30,10 +30,10 @@ class MinimumCost(NamedTuple):
     def cost(self) -> float:
         return min(self.if_true, self.if_false)
 
-    def negated(self) -> "MinimumCost":
+    def negated(self) -> MinimumCost:
         return MinimumCost(self.if_false, self.if_true)
 
-    def after(self, cost: float) -> "MinimumCost":
+    def after(self, cost: float) -> MinimumCost:
         return MinimumCost(self.if_true + cost, self.if_false + cost, self.size)
 
 

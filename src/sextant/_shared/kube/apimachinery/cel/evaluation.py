@@ -101,7 +101,7 @@ class Scope:
         self.budget = budget
 
 
-Run = Callable[[Scope], Any]
+type Run = Callable[[Scope], Any]
 
 
 class Compiler:

@@ -7,13 +7,12 @@ Declarations are strings: ``(string).startsWith(string) bool`` is a method, ``si
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sextant._shared.kube.apimachinery.cel.types import Bindings, Type, bound, fits, parse_type
 from sextant._shared.kube.apimachinery.cel.values import EvaluationError, type_name
 
-Cost = Callable[..., int]
-F = TypeVar("F", bound=Callable[..., Any])
+type Cost = Callable[..., int]
 _DECLARATION: Final = re.compile(r"(?:\((?P<self>.+?)\)\.)?(?P<name>[^(]+)\((?P<given>.*)\) (?P<result>.+)")
 
 
@@ -48,7 +47,9 @@ class Library:
     def __init__(self) -> None:
         self.overloads: dict[str, list[Overload]] = {}
 
-    def define(self, *declarations: str, cost: Cost | None = None, work: Cost | None = None) -> Callable[[F], F]:
+    def define[F: Callable[..., Any]](
+        self, *declarations: str, cost: Cost | None = None, work: Cost | None = None
+    ) -> Callable[[F], F]:
         """Decorator that registers a function as the implementation of one or more CEL overloads.
 
         Each declaration is a signature such as ``(string).startsWith(string) bool``. ``cost`` computes a call's cost

@@ -21,7 +21,7 @@ MAX_CHARACTERS: Final = 100_000
 class CompileError(SextantError, ValueError):
     """An expression is invalid. ``str()`` shows the position, as cel-go does."""
 
-    def __init__(self, source: str, problems: "Sequence[tuple[int, str]]") -> None:
+    def __init__(self, source: str, problems: Sequence[tuple[int, str]]) -> None:
         super().__init__("\n".join(_shown(source, position, text) for position, text in problems))
         self.problems = problems
 
@@ -433,7 +433,7 @@ class Parser:
             self._bytes(token, body) if "b" in prefix else _ESCAPE.sub(lambda match: self._escaped(token, match), body)
         )
 
-    def _escaped(self, token: Token, match: "re.Match[str]") -> str:
+    def _escaped(self, token: Token, match: re.Match[str]) -> str:
         if match[1]:
             return _ESCAPES[match[1]]
         code = match[2] or match[3] or match[4]

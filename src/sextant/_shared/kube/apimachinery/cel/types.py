@@ -14,8 +14,8 @@ class Type:
     """
 
     name: str
-    params: "tuple[Type, ...]" = ()
-    fields: "Mapping[str, Type] | None" = field(default=None, compare=False)
+    params: tuple[Type, ...] = ()
+    fields: Mapping[str, Type] | None = field(default=None, compare=False)
     is_union: bool = field(default=False, compare=False)
     """Whether this is an int-or-string value, which only ``type`` and the conversions distinguish."""
     max_size: int = field(default=0, compare=False)
@@ -81,7 +81,7 @@ def _parse(text: str) -> tuple[Type, str]:
     return Type("optional_type" if name == "optional" else name, tuple(params)), rest[1:]
 
 
-Bindings = dict[str, Type]
+type Bindings = dict[str, Type]
 
 
 def fits(declared: Type, actual: Type, bindings: Bindings) -> bool:

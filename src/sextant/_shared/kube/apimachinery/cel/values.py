@@ -85,7 +85,7 @@ class Lazy(dict[str, Any]):
     def __contains__(self, name: object) -> bool:
         return name in self._makers
 
-    def so_far(self) -> "Lazy":
+    def so_far(self) -> Lazy:
         """Return a copy of this lazy map in which reading a value that is not yet computed raises an error."""
         copy = Lazy(dict.fromkeys(self._makers, _not_yet))
         copy.update(self)

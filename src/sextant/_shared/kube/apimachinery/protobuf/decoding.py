@@ -27,7 +27,7 @@ from sextant._shared.kube.apimachinery.steps import count_step
 from sextant._shared.wire.proto.codec import ProtoError, decode_varint
 
 # Takes what the wire holds: an int for varints, else bytes.
-Decode = Callable[[Any, int], Any]
+type Decode = Callable[[Any, int], Any]
 
 
 def decode_envelope(body: bytes) -> JSONObject:

@@ -24,7 +24,7 @@ from sextant._shared.kube.apimachinery.steps import count_step, sorted_keys
 from sextant._shared.wire.proto.codec import encode_varint
 
 # From a value that is not None to what stands in the wire behind tag and length.
-Encode = Callable[[Any], bytes]
+type Encode = Callable[[Any], bytes]
 _VARINT: Final = 0
 _FIXED64: Final = 1
 _DELIMITED: Final = 2

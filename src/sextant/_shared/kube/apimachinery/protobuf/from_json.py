@@ -24,7 +24,7 @@ def encode_json(message: str, text: bytes) -> bytes:
 
 
 @cache
-def _parser(message: str) -> "msgspec.json.Decoder[Any]":
+def _parser(message: str) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(_outline(message))
 
 

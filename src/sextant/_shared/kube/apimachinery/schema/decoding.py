@@ -39,7 +39,7 @@ class DecodeError:
     detail: str = ""
     below_field: int = 0
 
-    def at(self, path: str) -> "DecodeError":
+    def at(self, path: str) -> DecodeError:
         return replace(self, path=path)
 
     @property
@@ -63,9 +63,9 @@ class Rewrite(NamedTuple):
     text: str
 
 
-Problems = list[tuple[str, "DecodeError | None"]]
-Decoder = Callable[[Any], "Problems | None"]
-Leaf = Callable[[Any, str], "DecodeError | Rewrite | None"]
+type Problems = list[tuple[str, "DecodeError | None"]]
+type Decoder = Callable[[Any], "Problems | None"]
+type Leaf = Callable[[Any, str], "DecodeError | Rewrite | None"]
 
 _DEEPEST: Final = 400  # compiled code has no recursion limit; only the schema of a CRD is recursive
 _LARGEST_BYTE: Final = 255

@@ -12,8 +12,8 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.schema.navigation import SchemaNode
 from sextant._shared.kube.apimachinery.steps import count_step
 
-Pruner = Callable[[Any], "list[str] | None"]
-Defaulter = Callable[[Any], None]
+type Pruner = Callable[[Any], "list[str] | None"]
+type Defaulter = Callable[[Any], None]
 
 _CONTAINERS = frozenset({dict, list})
 _TYPE_FIELDS = ("apiVersion", "kind", "metadata")
@@ -98,7 +98,7 @@ def build_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Pruner:
     return prune
 
 
-def _object_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Callable[[JSONObject], "list[str] | None"]:
+def _object_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Callable[[JSONObject], list[str] | None]:
     embedded = root or schema.is_embedded_resource
     spared = frozenset(key for key in _TYPE_FIELDS if embedded and key not in schema.properties)
     # Leaves need no visit; None marks them, so that one lookup tells known, leaf and unknown apart.

@@ -2,15 +2,14 @@
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 import orjson
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.protobuf.fields import null_fields
 
-Resolve = Callable[[str], JSONObject]
-Node = TypeVar("Node")
+type Resolve = Callable[[str], JSONObject]
 
 _ANNOTATIONS = frozenset({"description", "default"})
 _OBJECT_META = {"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"}
@@ -29,10 +28,10 @@ def resource_schema(openapi: JSONObject, metadata: JSONObject) -> JSONObject:
     return {**openapi, "properties": {**properties, **implicit}}
 
 
-class References(Generic[Node]):
+class References[Node]:
     """Resolves the ``$ref`` references of a set of schemas, compiling each target once."""
 
-    def __init__(self, make: "Callable[[JSONObject, References[Node]], Node]", resolve: Resolve | None) -> None:
+    def __init__(self, make: Callable[[JSONObject, References[Node]], Node], resolve: Resolve | None) -> None:
         self._make = make
         self._nodes: dict[bytes, Node] = {}
         self._resolve = resolve
@@ -72,12 +71,12 @@ class SchemaNode:
     """A node of an OpenAPI schema, with accessors for its type, children and Kubernetes extensions."""
 
     # The compiled walkers, which parents call on their children; Schema builds them on first use.
-    validator: "cached_property[Callable[[Any], Any]]"
-    defaulter: "cached_property[Callable[[Any], Any]]"
-    decoder: "cached_property[Callable[[Any], Any]]"
-    type_finder: "cached_property[Callable[[Any], Any]]"
-    inner_pruner: "cached_property[Callable[[Any], Any]]"
-    inner_unknown_finder: "cached_property[Callable[[Any], Any]]"
+    validator: cached_property[Callable[[Any], Any]]
+    defaulter: cached_property[Callable[[Any], Any]]
+    decoder: cached_property[Callable[[Any], Any]]
+    type_finder: cached_property[Callable[[Any], Any]]
+    inner_pruner: cached_property[Callable[[Any], Any]]
+    inner_unknown_finder: cached_property[Callable[[Any], Any]]
 
     def __init__(self, raw: JSONObject, references: References[Self]) -> None:
         self._raw = raw

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import cached_property, lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.field import FieldError, Path, invalid
@@ -14,8 +14,6 @@ from sextant._shared.kube.apimachinery.schema.validator import build_validator
 
 __all__ = ["NestingError", "Schema", "compile_schema", "resource_schema"]
 
-Result = TypeVar("Result")
-
 
 class NestingError(ValueError):
     """The document is nested too deeply to be processed."""
@@ -24,12 +22,12 @@ class NestingError(ValueError):
 class References(Family["Schema"]):
     """A set of compiled schemas that can reference each other, kept in ``nodes``."""
 
-    def __init__(self, nodes: dict[bytes, "Schema"], resolve: Resolve | None) -> None:
+    def __init__(self, nodes: dict[bytes, Schema], resolve: Resolve | None) -> None:
         super().__init__(Schema, resolve)
         self._nodes = nodes
 
 
-def compile_schema(openapi: JSONObject, resolve: Resolve | None = None) -> "Schema":
+def compile_schema(openapi: JSONObject, resolve: Resolve | None = None) -> Schema:
     """Return the Schema for an OpenAPI schema dict.
 
     It is compiled lazily, and schemas with the same ``resolve`` function share their ``$ref`` targets.
@@ -96,7 +94,7 @@ class Schema(SchemaNode):
         found = self._walk(self.type_finder, doc) or ()
         return [problem.at(suffix.removeprefix(".")) for suffix, problem in found if problem is not None]
 
-    def _walk(self, walker: Callable[[Any], Result], doc: Any) -> Result:
+    def _walk[Result](self, walker: Callable[[Any], Result], doc: Any) -> Result:
         try:
             return walker(doc)
         except RecursionError:

@@ -9,7 +9,7 @@ from sextant._shared.kube.apimachinery import field
 from sextant._shared.kube.apimachinery.field import FieldError
 from sextant._shared.kube.apimachinery.steps import count_step
 
-Problem = tuple[str, Callable[[str], FieldError]]
+type Problem = tuple[str, Callable[[str], FieldError]]
 
 
 def _duplicates(keys: list[Any]) -> list[int]:

@@ -22,10 +22,10 @@ from sextant._shared.kube.apimachinery.schema.uniqueness import list_map_problem
 from sextant._shared.kube.apimachinery.steps import count_step
 from sextant._shared.kube.apimachinery.validation import validate_annotations, validate_labels
 
-Build = Callable[[str], FieldError]
-Problem = tuple[str, Build]
-Validator = Callable[[Any], "list[Problem] | None"]
-Rule = Callable[[Any], "list[Problem] | None"]
+type Build = Callable[[str], FieldError]
+type Problem = tuple[str, Build]
+type Validator = Callable[[Any], "list[Problem] | None"]
+type Rule = Callable[[Any], "list[Problem] | None"]
 
 _PLAIN = {"string": str, "boolean": bool}
 _NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
@@ -113,7 +113,7 @@ def _type_rule(schema: SchemaNode) -> Rule:
     return check
 
 
-def _enum(node: "JSONObject") -> list[Rule]:
+def _enum(node: JSONObject) -> list[Rule]:
     values = node.get("enum")
     if not isinstance(values, list):
         return []
@@ -182,7 +182,7 @@ def _is_found(search: Callable[[str], bool], value: str) -> bool:
         return False
 
 
-def _number_rules(node: "JSONObject") -> list[Rule]:
+def _number_rules(node: JSONObject) -> list[Rule]:
     rules: list[Rule] = _range_rules(node)
     maximum, minimum, factor = node.get("maximum"), node.get("minimum"), node.get("multipleOf")
     if factor:
@@ -215,7 +215,7 @@ def _shown(limit: float, value: Any) -> str:
     return str(int(limit)) if isinstance(value, int) else field.format_float(float(limit))
 
 
-def _range_rules(node: "JSONObject") -> list[Rule]:
+def _range_rules(node: JSONObject) -> list[Rule]:
     if node.get("type") != "integer":
         return []
     form = node.get("format")
@@ -311,7 +311,7 @@ def _properties_rule(schema: SchemaNode) -> Rule:
     plain = {key: kind for key, child in children.items() if (kind := _plain_type(child)) is not None}
     other = _plain_type(additional) if additional is not None else None
 
-    def check(value: "JSONObject") -> list[Problem] | None:
+    def check(value: JSONObject) -> list[Problem] | None:
         found: list[Problem] | None = None
         for key, item in value.items():
             count_step()
@@ -333,7 +333,7 @@ def _properties_rule(schema: SchemaNode) -> Rule:
 def _closed_rule(schema: SchemaNode) -> Rule:
     known = schema.properties
 
-    def check(value: "JSONObject") -> list[Problem] | None:
+    def check(value: JSONObject) -> list[Problem] | None:
         return [problem for key in value if key not in known for problem in _forbidden_property(key)] or None
 
     return check
@@ -346,7 +346,7 @@ def _forbidden_property(key: str) -> list[Problem]:
 def _required_rule(required: list[str]) -> Rule:
     names = frozenset(required)
 
-    def check(value: "JSONObject") -> list[Problem] | None:
+    def check(value: JSONObject) -> list[Problem] | None:
         if names <= value.keys():
             return None
         return [(f".{key}", field.required) for key in required if key not in value]
@@ -354,7 +354,7 @@ def _required_rule(required: list[str]) -> Rule:
     return check
 
 
-def _embedded(value: "JSONObject") -> list[Problem] | None:
+def _embedded(value: JSONObject) -> list[Problem] | None:
     """Check the type, labels and annotations of an embedded resource."""
     problems: list[Problem] = [
         (f".{key}", lambda path: field.required(path, "must not be empty"))

@@ -20,7 +20,7 @@ from sextant._shared.kube.client.generics import ObjectT
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.rest import RestClient, Selection
 
-_Key = tuple[ResourceType[Any, Any], str, Selection]
+type _Key = tuple[ResourceType[Any, Any], str, Selection]
 
 
 class CacheSyncTimeoutError(SextantError):

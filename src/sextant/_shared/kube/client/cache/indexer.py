@@ -8,7 +8,7 @@ from sextant._shared.kube.apimachinery.meta import key_of
 from sextant._shared.kube.client.generics import ObjectT
 
 Objects = list[ObjectT]
-Keys = list[str]
+type Keys = list[str]
 IndexFunction = Callable[[ObjectT], Iterable[str]]
 
 NAMESPACE_INDEX = "namespace"
@@ -79,7 +79,7 @@ class Indexer(Generic[ObjectT]):
 
     def put(self, obj: ObjectT) -> ObjectT | None:
         """Store ``obj`` and return the object that it replaces, if any."""
-        key = key_of(obj)  # type: ignore[arg-type]  # at run time, a TypedDict is a dict
+        key = key_of(obj)
         old = self._objects.get(key)
         self._objects[key] = obj
         for name, function in self._functions.items():

@@ -10,11 +10,11 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, cast, overload
 
 from sextant._shared.foundation.clock import Clock, polling
 from sextant._shared.foundation.concurrency.periodic import every
-from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery.meta import key_of
 from sextant._shared.kube.client.cache.indexer import Indexer, IndexFunction
 from sextant._shared.kube.client.cache.lister import Lister
@@ -41,13 +41,13 @@ class DeletedFinalStateUnknown(Generic[ObjectT_co]):
     if TYPE_CHECKING:  # a dict literal is a JSONObject, not a dict of the values that it happens to have
 
         @overload
-        def __init__(self: "DeletedFinalStateUnknown[JSONObject]", key: str, object: JSONObject) -> None: ...
+        def __init__(self: DeletedFinalStateUnknown[JSONObject], key: str, object: JSONObject) -> None: ...
         @overload
         def __init__(self, key: str, object: ObjectT_co) -> None: ...
         def __init__(self, key: str, object: Any) -> None: ...  # noqa: A002
 
 
-Deleted: TypeAlias = ObjectT | DeletedFinalStateUnknown[ObjectT]
+type Deleted[T: JSONMapping = JSONObject] = T | DeletedFinalStateUnknown[T]
 
 
 def last_state(deleted: Deleted[ObjectT]) -> ObjectT:

@@ -8,7 +8,7 @@ from sextant._shared.kube.apimachinery.labels import Selector
 from sextant._shared.kube.client.cache.indexer import NAMESPACE_INDEX, Indexer
 from sextant._shared.kube.client.generics import ObjectT
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 _ListOf = list[ObjectT]
 """In ``Lister``, the name ``list`` is the method."""
 

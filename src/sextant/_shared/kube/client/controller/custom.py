@@ -5,7 +5,7 @@ import re
 import typing
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -16,12 +16,9 @@ from sextant._shared.kube.client.resources import ResourceType
 
 logger = logging.getLogger("sextant.operator")
 
-SpecT = TypeVar("SpecT")
-StatusT = TypeVar("StatusT")
 
-
-class CustomResource(
-    msgspec.Struct, Generic[SpecT, StatusT], kw_only=True, omit_defaults=True, rename={"api_version": "apiVersion"}
+class CustomResource[SpecT, StatusT](
+    msgspec.Struct, kw_only=True, omit_defaults=True, rename={"api_version": "apiVersion"}
 ):
     """Base class of custom resources: ``class Database(CustomResource[DatabaseSpec, DatabaseStatus])``.
 
@@ -127,10 +124,7 @@ def cel(rule: str, message: str = "") -> JSONObject:
     return {"rule": rule, **({"message": message} if message else {})}
 
 
-R = TypeVar("R", bound=CustomResource[Any, Any])
-
-
-def crd(
+def crd[R: CustomResource[Any, Any]](
     *,
     group: str,
     version: str = "v1",

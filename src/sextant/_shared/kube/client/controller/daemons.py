@@ -8,14 +8,15 @@ from typing import Any
 import msgspec
 
 from sextant._shared.foundation.clock import Clock, call_later
-from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.patch import merge
 from sextant._shared.kube.client.cache.informer import EventHandler, last_state
 from sextant._shared.kube.client.controller import blocking
+from sextant._shared.kube.client.controller.custom import CustomResource
 from sextant._shared.kube.client.controller.failures import Failure
 from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, decode
-from sextant._shared.kube.client.controller.reconciliation import C, Context, OperatorDependencies
+from sextant._shared.kube.client.controller.reconciliation import Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import Result, TerminalError
 
 _STOP_SECONDS = 5.0
@@ -26,7 +27,7 @@ class _Stopped(BaseException):
     """Ends a daemon's thread, as CancelledError ends a task. ``except Exception`` does not catch it."""
 
 
-class DaemonContext(Context[C]):
+class DaemonContext[C: CustomResource[Any, Any] | JSONMapping](Context[C]):
     """The context of a daemon. ``sleep`` writes the status and reads the object again."""
 
     def __init__(

@@ -6,8 +6,8 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.labels import Requirement, Selector, parse_selector
 
-Filter = Callable[[JSONObject], object]
-Criteria = str | Mapping[str, str | bool]
+type Filter = Callable[[JSONObject], object]
+type Criteria = str | Mapping[str, str | bool]
 """A label selector, or a mapping from keys to their value, to True for any value, or to False for none."""
 
 _OPERATORS = {

@@ -8,8 +8,6 @@ Example::
     async def reconcile(greeting: Greeting, ctx: Context[Greeting]) -> None: ...
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import itertools
@@ -27,7 +25,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 from urllib.parse import urlsplit
 
 from sextant._shared.foundation import logs
@@ -77,16 +75,10 @@ from sextant._shared.wire.http.messages import TransportError
 from sextant._shared.wire.http.proxies import is_loopback
 from sextant._shared.wire.http.server import HttpServer, TCPListener
 
-C = TypeVar("C", bound=CustomResource[Any, Any])
-F = TypeVar("F", bound=Callable[[Any, Any], Any])
-G = TypeVar("G", bound=Callable[[Any], None])
-H = TypeVar("H", bound=Callable[..., Any])
-ContextT = TypeVar("ContextT")
-ResultT = TypeVar("ResultT")
-Kind = type[CustomResource[Any, Any]] | ResourceType
+type Kind = type[CustomResource[Any, Any]] | ResourceType
 
-ReconcileFunction = Callable[[C, Context[C]], Awaitable[Result | None]]
-Cleanup = Callable[[C, Context[C]], Awaitable[None]]
+type ReconcileFunction[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], Awaitable[Result | None]]
+type Cleanup[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], Awaitable[None]]
 
 ESTABLISH_SECONDS = 30.0
 
@@ -98,7 +90,7 @@ class NotEstablishedError(SextantError):
 class _Decorator(Protocol[ObjectT]):
     """Registers a function whose first parameter accepts the objects of a typed resource."""
 
-    def __call__(
+    def __call__[ContextT, ResultT](
         self, function: Callable[[ObjectT, ContextT], ResultT], /
     ) -> Callable[[ObjectT, ContextT], ResultT]: ...
 
@@ -143,7 +135,7 @@ class Operator:
         self.daemons: list[Daemons] = []
 
     @overload
-    def reconciler(
+    def reconciler[F: Callable[[Any, Any], Any]](
         self,
         kind: Kind,
         *,
@@ -214,7 +206,7 @@ class Operator:
         owned = tuple(map(resource_type, owns))
         watched = tuple((resource_type(resource), mapper) for resource, mapper in watches)
 
-        def register(function: F) -> F:
+        def register[F: Callable[[Any, Any], Any]](function: F) -> F:
             _check_signature(function)
             if cleanup is not None:
                 _check_signature(cleanup)
@@ -226,7 +218,7 @@ class Operator:
         return register
 
     @overload
-    def timer(
+    def timer[F: Callable[[Any, Any], Any]](
         self,
         kind: Kind,
         *,
@@ -267,7 +259,7 @@ class Operator:
         )
 
     @overload
-    def daemon(
+    def daemon[F: Callable[[Any, Any], Any]](
         self, kind: Kind, *, labels: Criteria = "", annotations: Criteria = "", where: Filter | None = None
     ) -> Callable[[F], F]: ...
 
@@ -296,7 +288,7 @@ class Operator:
         return _registrar(self._daemons, kind, object_filter(labels, annotations, where))
 
     @overload
-    def on_delete(
+    def on_delete[F: Callable[[Any, Any], Any]](
         self, kind: Kind, *, labels: Criteria = "", annotations: Criteria = "", where: Filter | None = None
     ) -> Callable[[F], F]: ...
 
@@ -324,26 +316,26 @@ class Operator:
         """
         return _registrar(self._deletions, kind, object_filter(labels, annotations, where))
 
-    def on_startup(self, function: H) -> H:
+    def on_startup[H: Callable[..., Any]](self, function: H) -> H:
         """Register ``function(client)``, which every replica calls first. An exception ends the operator."""
         _check_signature(function, 1, "one argument, the client")
         self._startup.append(function)
         return function
 
-    def on_shutdown(self, function: H) -> H:
+    def on_shutdown[H: Callable[..., Any]](self, function: H) -> H:
         """Register ``function(client)``, which is called last if the startup hooks have succeeded."""
         _check_signature(function, 1, "one argument, the client")
         self._shutdown.append(function)
         return function
 
-    def health_check(self, function: H) -> H:
+    def health_check[H: Callable[..., Any]](self, function: H) -> H:
         """Register ``function()``, which fails ``/healthz`` by raising an exception or returning False."""
         _check_signature(function, 0, "no arguments")
         self._health.checks.append(function)
         return function
 
     @overload
-    def validator(
+    def validator[F: Callable[[Any, Any], Any]](
         self,
         kind: Kind,
         *,
@@ -381,7 +373,7 @@ class Operator:
         return self._admission(kind, operations, failure_policy, filters, is_mutating=False)
 
     @overload
-    def mutator(
+    def mutator[F: Callable[[Any, Any], Any]](
         self,
         kind: Kind,
         *,
@@ -418,7 +410,7 @@ class Operator:
         filters = (object_filter(labels, annotations, where), label_selector(labels))
         return self._admission(kind, operations, failure_policy, filters, is_mutating=True)
 
-    def _admission(
+    def _admission[F: Callable[[Any, Any], Any]](
         self,
         kind: Kind,
         operations: Sequence[str],
@@ -446,7 +438,7 @@ class Operator:
 
         return register
 
-    def converter(
+    def converter[G: Callable[[Any], None]](
         self, source: type[CustomResource[Any, Any]], target: type[CustomResource[Any, Any]]
     ) -> Callable[[G], G]:
         """Register a plain ``function(obj)`` that changes a dict of version ``source`` into ``target``, in place."""
@@ -672,7 +664,9 @@ def _model_of(kind: Kind) -> tuple[type[Any] | None, Definition]:
     return (None, foreign(resource)) if isinstance(kind, ResourceType) else (kind, definition_of(kind))
 
 
-def _registrar(callbacks: list[Callback], kind: Kind, matches: Filter) -> Callable[[F], F]:
+def _registrar[F: Callable[[Any, Any], Any]](
+    callbacks: list[Callback], kind: Kind, matches: Filter
+) -> Callable[[F], F]:
     model, definition = _model_of(kind)
 
     def register(function: F) -> F:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 import msgspec
 import orjson
@@ -28,10 +28,8 @@ from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.rest import DEFAULT_DELETE, DeleteOptions, RestClient
 
-C = TypeVar("C", bound=CustomResource[Any, Any] | JSONMapping)
-
-Kind = type[CustomResource[Any, Any]] | ResourceType
-AnyKind = type[CustomResource[Any, Any]] | ResourceType[Any, Any]
+type Kind = type[CustomResource[Any, Any]] | ResourceType
+type AnyKind = type[CustomResource[Any, Any]] | ResourceType[Any, Any]
 
 PRUNE_ANNOTATION = "sextant.dev/prune"
 """With the value "false", this annotation exempts an object from pruning."""
@@ -82,7 +80,7 @@ def _by_controller(obj: JSONObject) -> Iterable[str]:
     return (reference["uid"],) if reference else ()
 
 
-class Context(Generic[C]):
+class Context[C: CustomResource[Any, Any] | JSONMapping]:
     """The context of one reconciliation of one object.
 
     ``status`` is a copy that may be modified freely. It is written once, at the end, and only if it changed.

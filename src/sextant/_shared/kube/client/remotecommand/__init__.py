@@ -22,8 +22,8 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PIECE = 32 * 1024
 END_OF_INPUT = bytes([CLOSE, STDIN])
 
-Messages = AsyncGenerator[bytes]
-OnOutput = Callable[[int, bytes], None]
+type Messages = AsyncGenerator[bytes]
+type OnOutput = Callable[[int, bytes], None]
 """Gets ``STDOUT`` or ``STDERR``, and a piece of that stream."""
 
 

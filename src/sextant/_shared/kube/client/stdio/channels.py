@@ -32,7 +32,7 @@ class Stdio(NamedTuple):
     stderr: IO[bytes]
 
     @classmethod
-    def own(cls, *, passes_stdin: bool) -> "Stdio":
+    def own(cls, *, passes_stdin: bool) -> Stdio:
         return cls(sys.stdin.fileno() if passes_stdin else None, sys.stdout.buffer, sys.stderr.buffer)
 
 
@@ -98,7 +98,7 @@ async def read_input(descriptor: int) -> AsyncGenerator[bytes]:
         loop.remove_reader(descriptor)
 
 
-def _read_in_thread(descriptor: int) -> "asyncio.Future[bytes]":
+def _read_in_thread(descriptor: int) -> asyncio.Future[bytes]:
     """Read once, in a thread that does not keep the process from ending, as an executor's would."""
     piece: Future[bytes] = Future()
     piece.set_running_or_notify_cancel()

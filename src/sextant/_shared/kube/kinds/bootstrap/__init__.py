@@ -5,8 +5,6 @@ aggregated rules; `aggregate` recomputes them when labelled roles are added. Ups
 system namespaces controller, the scheduling and flow-control bootstraps.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery.labels import selector_from_label_selector

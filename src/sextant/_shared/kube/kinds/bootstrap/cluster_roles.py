@@ -3,8 +3,6 @@
 Source: the bootstrap policy that kube-apiserver reconciles at start (kubernetes/kubernetes, bootstrappolicy).
 """
 
-from __future__ import annotations
-
 from sextant._shared.kube.kinds.bootstrap.rules import EVENTS, READ, READ_WRITE, WRITE
 
 _TOKEN_REVIEW = "create | authentication.k8s.io | tokenreviews"  # noqa: S105 - an RBAC rule

@@ -1,7 +1,5 @@
 """Default roles of the controllers, each bound to the service account of its name in kube-system."""
 
-from __future__ import annotations
-
 from sextant._shared.kube.kinds.bootstrap.rules import EVENTS, READ
 
 _APPS = "apps extensions"

@@ -1,7 +1,5 @@
 """Default priority levels and flow schemas (mandatory and suggested ones)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@
 gives resource names. `"get | /healthz /livez"` gives non-resource URLs.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -5,8 +5,6 @@ set, never Go zero values. The input must have passed `Schema.decode` (no nulls,
 are defaulted by their schemas, and defaults that need other objects belong to admission.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import orjson

@@ -1,7 +1,5 @@
 """Defaulting functions for the batch, autoscaling and scheduling API groups."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.kinds.defaults.pod import fill_template

@@ -1,7 +1,5 @@
 """Defaulting functions for the storage API group and the core kinds other than pods and workloads."""
 
-from __future__ import annotations
-
 import base64
 from typing import TYPE_CHECKING
 

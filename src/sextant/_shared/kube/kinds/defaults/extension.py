@@ -1,7 +1,5 @@
 """Defaults of webhook configurations, admission policies, CustomResourceDefinitions and APIServices."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery.schema.structural import nodes

@@ -1,7 +1,5 @@
 """Defaulting functions for the networking, discovery, RBAC and flow control API groups, and for device claims."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.kinds.traits import PRESERVE_ZERO_SHARES

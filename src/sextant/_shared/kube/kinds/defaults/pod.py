@@ -1,7 +1,5 @@
 """Defaults of pods, pod templates and containers (pkg/apis/core/v1 defaulting upstream)."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any
 

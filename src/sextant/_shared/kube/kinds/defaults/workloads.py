@@ -1,7 +1,5 @@
 """Defaults of apps/v1 and of ReplicationController."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.kinds.defaults.pod import fill_template

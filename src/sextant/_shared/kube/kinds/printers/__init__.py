@@ -5,8 +5,6 @@ object. Built-in kinds without their own columns get NAME and CREATED AT; other 
 columns come from the CRD. Upstream counterpart: pkg/printers/internalversion.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.kinds.kinds import catalog

@@ -1,7 +1,5 @@
 """Helpers for table cells: ages, label lists, truncated lists and the common columns."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Table printers for nodes, namespaces, events, configuration and quotas."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.kinds.printers.cells import (

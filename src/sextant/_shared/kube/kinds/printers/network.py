@@ -1,7 +1,5 @@
 """Table printers for services, endpoints, ingresses, network policies and addresses."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.kinds.printers.cells import (

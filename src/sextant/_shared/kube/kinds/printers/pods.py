@@ -1,7 +1,5 @@
 """Table printer for pods, including the STATUS column derived from phase, conditions and container states."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sextant._shared.kube.apimachinery.table import human_duration

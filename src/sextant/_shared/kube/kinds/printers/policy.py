@@ -1,7 +1,5 @@
 """Table printers for RBAC, admission, aggregation, certificates, leases, priorities and flow control."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.apimachinery import meta

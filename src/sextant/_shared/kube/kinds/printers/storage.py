@@ -1,7 +1,5 @@
 """Table printers for volumes, claims, storage classes, CSI objects and dynamic resources."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.apimachinery import meta

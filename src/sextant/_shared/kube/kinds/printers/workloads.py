@@ -1,7 +1,5 @@
 """Table printers for workloads: apps, batch, autoscaling, replication controllers and disruption budgets."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.apimachinery import meta

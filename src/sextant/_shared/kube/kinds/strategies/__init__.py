@@ -6,8 +6,6 @@ prepare_*, admission, validate*. `validate` reports missing required fields itse
 `kinds.schemas`).
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 from sextant._shared.kube.kinds.kinds import Resource, catalog

@@ -1,7 +1,5 @@
 """Strategies of Job and CronJob: generated selectors, immutable templates, schedules."""
 
-from __future__ import annotations
-
 import re
 import zoneinfo
 from typing import TYPE_CHECKING

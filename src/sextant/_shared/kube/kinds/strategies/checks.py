@@ -1,7 +1,5 @@
 """Validation helpers shared by many kinds, with upstream's error messages."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Strategies of Namespace and Node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery import field, meta

@@ -1,7 +1,5 @@
 """Strategies of ConfigMap, Secret and ServiceAccount: keys, sizes, types, immutability."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from typing import TYPE_CHECKING

@@ -12,7 +12,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import field, validation
 from sextant._shared.kube.apimachinery.field import FieldError, Path
 
-Rule = Callable[[Any, Path], Iterable[FieldError]]
+type Rule = Callable[[Any, Path], Iterable[FieldError]]
 
 
 @dataclass(frozen=True, slots=True)

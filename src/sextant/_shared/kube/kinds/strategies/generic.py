@@ -4,8 +4,6 @@ Upstream counterpart: rest.RESTCreateStrategy and RESTUpdateStrategy. All method
 change their first argument in place and never write into `old`, whose parts they may share.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import TYPE_CHECKING, Any, ClassVar
 

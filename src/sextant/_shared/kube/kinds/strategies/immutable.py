@@ -1,7 +1,5 @@
 """Strategies of kinds whose only rules are immutable fields, generation tracking and name formats."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Validation of a Job's podFailurePolicy, backoffLimitPerIndex and successPolicy."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery import field

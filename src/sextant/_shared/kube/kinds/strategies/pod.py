@@ -1,7 +1,5 @@
 """Strategy of Pod: QoS class, mutable fields, and the resize and ephemeralcontainers subresources."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery import field, meta

@@ -1,7 +1,5 @@
 """Strategies of autoscalers, disruption budgets, classes, leases and CRDs."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from sextant._shared.foundation.formats.go.quoting import quote

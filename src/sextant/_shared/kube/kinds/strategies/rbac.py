@@ -1,7 +1,5 @@
 """Strategies of RBAC roles and bindings. Escalation checks need the authorizer and live in the API server."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery import field

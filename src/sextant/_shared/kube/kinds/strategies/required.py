@@ -23,7 +23,7 @@ class _Rules:
 
     required: tuple[str, ...]
     enums: dict[str, list[str]]
-    children: dict[str, "_Rules"]
+    children: dict[str, _Rules]
 
 
 def schema_violations(definition: str, obj: JSONObject) -> list[FieldError]:

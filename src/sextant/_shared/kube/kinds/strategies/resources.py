@@ -1,7 +1,5 @@
 """Validation of resource names and quantities in requests, limits, quotas and capacities."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from sextant._shared.kube.apimachinery import field

@@ -1,7 +1,5 @@
 """Validation of scheduling constraints: tolerations, affinity, topology spread and node selectors."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.apimachinery import field

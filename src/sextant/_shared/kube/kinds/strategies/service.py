@@ -1,7 +1,5 @@
 """Strategy of Service: types, ports and immutable addresses. The API server allocates IPs and node ports."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from sextant._shared.kube.apimachinery import field, meta

@@ -41,7 +41,7 @@ _RESIZE_STATES = (
 )
 _FEATURE_NAME = re.compile(r"(?=.{1,253}$)[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*")
 _FEATURE_TEXT = "must start with an UpperCamelCase segment, with subsequent segments separated by '/'"
-_Check = Callable[[JSONObject, JSONObject], Iterable[FieldError]]
+type _Check = Callable[[JSONObject, JSONObject], Iterable[FieldError]]
 
 
 def check_status(definition: str, new: JSONObject, old: JSONObject) -> list[FieldError]:

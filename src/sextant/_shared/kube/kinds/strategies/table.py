@@ -1,7 +1,5 @@
 """The strategy of each kind. Kinds not listed here use the generic strategy."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sextant._shared.kube.kinds.strategies import (

@@ -1,7 +1,5 @@
 """Strategies of ClusterTrustBundle and PodCertificateRequest."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

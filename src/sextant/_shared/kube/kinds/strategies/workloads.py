@@ -1,7 +1,5 @@
 """Strategies of Deployment, ReplicaSet, StatefulSet, DaemonSet and the other workload kinds."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from sextant._shared.kube.apimachinery import field, meta

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, lru_cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -31,8 +31,7 @@ from sextant._shared.kube.kinds.versions.release import NEWEST
 from sextant._shared.kube.kinds.versions.removed import removed_resources
 from sextant._shared.kube.kinds.versions.runtime_config import disabled_resources, resource_path, unmet_entries
 
-_Finding = TypeVar("_Finding", FieldError, str)
-_Field = tuple[str, str]
+type _Field = tuple[str, str]
 """A struct's name and one of its fields."""
 _IN_USE: ContextVar[frozenset[_Field]] = ContextVar("absent_fields_in_use", default=frozenset())
 """The absent fields that the object being updated has in the store."""
@@ -245,7 +244,7 @@ class _GatedStrategy(Strategy):
     def _older_errors(self, new: JSONObject, old: JSONObject, errors: list[FieldError]) -> list[FieldError]:
         return self._not_tolerated(self.emulation.with_older_errors(self.schema, new, old, errors))
 
-    def _not_tolerated(self, findings: list[_Finding]) -> list[_Finding]:
+    def _not_tolerated[Finding: (FieldError, str)](self, findings: list[Finding]) -> list[Finding]:
         return [finding for finding in findings if not any(pattern.match(str(finding)) for pattern in self.tolerated)]
 
 

@@ -15,7 +15,7 @@ from sextant._shared.kube.kinds.versions.history import ON_IN_SEXTANT, gate_stat
 from sextant._shared.kube.kinds.versions.profile import ApiProfile, Quirk
 from sextant._shared.kube.kinds.versions.release import NEWEST
 
-Check = Callable[[JSONObject, Path], Iterable[FieldError]]
+type Check = Callable[[JSONObject, Path], Iterable[FieldError]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ _MAX_MATCHED: Final = 300
 """Longer lists are compared by position, which keeps the time linear."""
 _MAX_WEIGHED_PAIRS: Final = 400
 
-_Pair = tuple[int | None, int | None]
+type _Pair = tuple[int | None, int | None]
 """The positions of an item in the old and in the new list."""
 
 

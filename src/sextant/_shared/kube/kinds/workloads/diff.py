@@ -49,7 +49,7 @@ _PLAIN_VALUE: Final = re.compile(r"[\w./:-]+", re.ASCII)
 _LAST_NAME: Final = re.compile(r'(?:\["(?P<quoted>[^"]*+)"\]|(?<![\w-])(?P<plain>[\w-]++)\]?)(?:\.value)?$')
 _BUILT_IN: Final = References(SchemaNode, schemas.resolve)
 
-_Leaf = tuple[str, Any, Any, bool]
+type _Leaf = tuple[str, Any, Any, bool]
 """A path, the old and the new value, and whether the place marks them as secret."""
 
 

@@ -24,12 +24,12 @@ class ObjectRef:
             object.__setattr__(self, "group", BUILT_IN_GROUPS.get(self.kind, ""))
 
     @classmethod
-    def of(cls, obj: JSONObject) -> "ObjectRef":
+    def of(cls, obj: JSONObject) -> ObjectRef:
         metadata = obj["metadata"]
         return cls(obj["kind"], metadata.get("namespace", ""), metadata["name"], group_of(obj))
 
     @classmethod
-    def named_by(cls, reference: JSONObject, namespace: str = "") -> "ObjectRef":
+    def named_by(cls, reference: JSONObject, namespace: str = "") -> ObjectRef:
         """Return the target of a field such as ``involvedObject``, which is in ``namespace`` unless it names one."""
         namespace = reference.get("namespace", namespace)
         return cls(reference.get("kind", ""), namespace, reference.get("name", ""), group_of(reference))

@@ -119,7 +119,7 @@ class ConnectionFailed:
     abuse: str
 
 
-Event = (
+type Event = (
     RequestReceived
     | HeadTooLarge
     | ResponseReceived

@@ -15,7 +15,7 @@ QUANTUM: Final = 2 * FRAME_BYTES
 ROOM_BYTES: Final = 64 * 1024
 """The output buffered for the transport beyond which body data is queued per stream."""
 
-Chunk = bytes | memoryview
+type Chunk = bytes | memoryview
 
 
 def _nobody_listens() -> None:

@@ -10,7 +10,7 @@ from sextant._systems.collector.ottl.walk import ITEMS, RESOURCES, SCOPES, point
 from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
 from sextant._systems.collector.processors.grouping import add_empty_copy
 
-Test = Callable[[Context], bool]
+type Test = Callable[[Context], bool]
 _ROLES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}
 
 

@@ -4,7 +4,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-EdgeKey = tuple[bytes, ...]
+type EdgeKey = tuple[bytes, ...]
 """The key that pairs the two spans of an edge: the client span's trace ID and span ID.
 
 For a messaging consumer, it is the consumer span's IDs followed by the producer span's.
@@ -41,7 +41,7 @@ class Edge:
         """For a messaging consumer's edge, the key of the producer's edge; otherwise None."""
         return self.key[2:] or None
 
-    def take_client(self, other: "Edge") -> None:
+    def take_client(self, other: Edge) -> None:
         """Copy the client side of the call from ``other``, the edge of the messaging producer."""
         self.client, self.client_seconds, self.connection = other.client, other.client_seconds, other.connection
         self.is_failed = self.is_failed or other.is_failed

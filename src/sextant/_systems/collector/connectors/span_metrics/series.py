@@ -2,16 +2,15 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from librt.strings import BytesWriter
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 
 from sextant._systems.collector.pdata.wire_writer import write_bytes
 
-Key = tuple[str, ...]
+type Key = tuple[str, ...]
 OVERFLOW: Final = "otel.metric.overflow"
-V = TypeVar("V")
 
 
 class Counter:
@@ -25,7 +24,7 @@ class Counter:
 
 
 @dataclass(slots=True)
-class Series(Generic[V]):
+class Series[V]:
     """One time series of a span metric: an attribute set and its counter or histogram."""
 
     attributes: list[KeyValue]
@@ -54,7 +53,7 @@ class Series(Generic[V]):
             self.exemplars.append((trace_id, span_id, value))
 
 
-class Table(Generic[V]):
+class Table[V]:
     """The series of one metric. Those beyond ``limit`` are merged into one overflow series; 0 means no limit."""
 
     def __init__(self, make: Callable[[], V], limit: int, max_exemplars: int) -> None:

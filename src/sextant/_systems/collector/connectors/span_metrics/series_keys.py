@@ -17,7 +17,7 @@ from sextant._systems.collector.wireplan.views import (
 _TRACE_STATE: Final = 0x1A
 _MAX_PEEKS: Final = 3
 """With more dimensions, reading all attributes once is faster than searching for each."""
-EncodedSeriesKey = tuple[object, ...]
+type EncodedSeriesKey = tuple[object, ...]
 
 
 @final

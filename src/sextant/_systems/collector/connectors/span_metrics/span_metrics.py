@@ -44,10 +44,10 @@ _TEMPORALITIES: Final = {
 }
 _KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
 _CODES: Final = {number: name for name, number in Status.StatusCode.items()}
-AnyHistogram = ExplicitHistogram | ExponentialHistogram
-_Resource = tuple[Any, object, bytes, list[object]]
+type AnyHistogram = ExplicitHistogram | ExponentialHistogram
+type _Resource = tuple[Any, object, bytes, list[object]]
 """A decoded resource with its service name, its identity and its dimensions."""
-_Shortcuts = dict[EncodedSeriesKey, tuple[Series[Counter], Series[AnyHistogram] | None]]
+type _Shortcuts = dict[EncodedSeriesKey, tuple[Series[Counter], Series[AnyHistogram] | None]]
 
 _SPANS_A_CHECKPOINT: Final = 64
 
@@ -154,7 +154,7 @@ class SpanMetrics(Connector, Sliced):
     def _count_scope(
         self,
         series: ResourceSeries,
-        around: "_Span",
+        around: _Span,
         of_resource: list[object],
         scope: View,
         now: float,
@@ -227,7 +227,7 @@ class SpanMetrics(Connector, Sliced):
         return series
 
     def _count(
-        self, series: ResourceSeries, around: "_Span", now: float, own_time: int | None
+        self, series: ResourceSeries, around: _Span, now: float, own_time: int | None
     ) -> tuple[Key, Key | None, list[Key]]:
         """Count a span, and return the keys of its series of calls and, where enabled, of durations and events."""
         span, histogram = around.span, self._config.histogram
@@ -265,7 +265,7 @@ class SpanMetrics(Connector, Sliced):
         return int(exact) + (self._rng.random() < exact % 1)
 
     def _described(
-        self, around: "_Span", dimensions: Dimensions, event: Any, *, is_adjusted: bool
+        self, around: _Span, dimensions: Dimensions, event: Any, *, is_adjusted: bool
     ) -> tuple[Key, Callable[[], list[KeyValue]]]:
         """Return a series' key, and a function that builds its attributes."""
         excluded = self._config.exclude_dimensions

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import chain
 from operator import itemgetter
 from sqlite3 import Connection, Cursor
-from typing import Final, TypeVar
+from typing import Final
 
 import orjson
 
@@ -20,8 +20,6 @@ from sextant._systems.collector.exporters.explorer.patterns import pattern_of, q
 from sextant._systems.collector.exporters.explorer.scan import Scan, id_ranges
 from sextant._systems.collector.exporters.explorer.search import Condition, Search
 from sextant._systems.collector.exporters.explorer.store import Scope, Store
-
-T = TypeVar("T")
 
 _STEPS: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400)
 _MAX_BUCKETS: Final = 90
@@ -49,13 +47,13 @@ class Sources:
     scope: Scope = None
     views: str = ""
 
-    def from_store(self, work: Callable[[Connection], T]) -> T:
+    def from_store[T](self, work: Callable[[Connection], T]) -> T:
         return self.store.read(work, self.scope, self.views)
 
-    def from_output(self, work: Callable[[Connection], list[T]]) -> list[T]:
+    def from_output[T](self, work: Callable[[Connection], list[T]]) -> list[T]:
         return self.output.read(work, self.scope) if self.output and self.output.path.exists() else []
 
-    def in_parallel(self, work: Callable[[range, Connection], list[T]], ranges: list[range]) -> list[T]:
+    def in_parallel[T](self, work: Callable[[range, Connection], list[T]], ranges: list[range]) -> list[T]:
         """Run ``work`` on each range of line IDs, in a thread and on a snapshot of its own, and join the results."""
         with ThreadPoolExecutor(_SCAN_THREADS, "log-scan") as threads:  # SQLite and RE2 release the GIL
             return list(chain.from_iterable(threads.map(self.from_output, [partial(work, ids) for ids in ranges])))

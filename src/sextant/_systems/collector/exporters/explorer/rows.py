@@ -10,8 +10,8 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Status
 
 from sextant._systems.collector.pdata.items import read_value
 
-Row = tuple[int | str, ...]
-Mapper = Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]]
+type Row = tuple[int | str, ...]
+type Mapper = Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]]
 """``map``, or a function like it that skips faulty items."""
 
 MAX_INTEGER: Final = 2**63 - 1

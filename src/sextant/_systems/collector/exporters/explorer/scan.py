@@ -30,7 +30,7 @@ _MAX_COLUMN_BYTES: Final = 4 << 20
 _NOT_COMPOSABLE: Final = re.compile(r"\\Q|\(\?P?<")
 """A quotation need not end, and the names of groups must differ."""
 
-_Mask = Callable[[Sequence[bytes], int], int]
+type _Mask = Callable[[Sequence[bytes], int], int]
 """Computes a mask from a block's columns and the mask of all its lines."""
 
 

@@ -25,10 +25,10 @@ class Condition:
     sql: str = "1"
     values: tuple[conditions.Value, ...] = ()
 
-    def also(self, sql: str, *values: conditions.Value) -> "Condition":
+    def also(self, sql: str, *values: conditions.Value) -> Condition:
         return Condition(f"{self.sql} AND ({sql})", (*self.values, *values))
 
-    def off_index(self) -> "Condition":
+    def off_index(self) -> Condition:
         """Keep SQLite from using the index of times for the bounds of the period."""
         return Condition(self.sql.replace("(time ", "(+time "), self.values)
 
@@ -63,7 +63,7 @@ class Search(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether database statements that succeed outside any request get only the room that other traces leave."""
 
     @classmethod
-    def parse(cls, parameters: Mapping[str, str], now: int) -> "Search":
+    def parse(cls, parameters: Mapping[str, str], now: int) -> Search:
         """Read a request's parameters; ``ValueError`` names one that is unknown or invalid."""
         # Kubernetes' clients add their own deadline to every request, and keep it themselves.
         fields = {name: value for name, value in parameters.items() if name != "timeout"}

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 from sextant._shared.foundation.clock import SystemClock
 from sextant._shared.foundation.errors import SextantError
@@ -15,9 +15,8 @@ from sextant._systems.collector.exporters.explorer.conditions import add_functio
 from sextant._systems.collector.exporters.explorer.rows import Row
 from sextant._systems.collector.exporters.explorer.search import matches
 
-T = TypeVar("T")
-Table = Literal["spans", "logs"]
-Scope = Mapping[str, int] | None
+type Table = Literal["spans", "logs"]
+type Scope = Mapping[str, int] | None
 """The namespaces that a reader may see, each with its creation time in Unix nanoseconds; None is everything."""
 
 VERSION: Final = 1
@@ -85,7 +84,7 @@ class Database(VersionedDatabase):
         super().__init__(path, schema, version, logger)
         self._views = views
 
-    def read(self, work: Callable[[sqlite3.Connection], T], scope: Scope = None, views: str = "") -> T:
+    def read[T](self, work: Callable[[sqlite3.Connection], T], scope: Scope = None, views: str = "") -> T:
         """Run ``work`` on a snapshot, without holding up writes. It sees only what is in ``scope``.
 
         A reader without a scope sees the tables through ``views``, if it gives any.

@@ -11,7 +11,7 @@ value  = WORD | '"' PHRASE '"' | "/" RE2 "/"
 
 import re
 from dataclasses import dataclass
-from typing import Final, Literal, NoReturn, TypeAlias
+from typing import Final, Literal, NoReturn
 
 from sextant._shared.foundation.formats.regex import PatternError, Regex
 
@@ -58,16 +58,16 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    operand: "Node"
+    operand: Node
 
 
 @dataclass(frozen=True, slots=True)
 class Junction:
     operator: Literal["AND", "OR"]
-    operands: "tuple[Node, ...]"
+    operands: tuple[Node, ...]
 
 
-Node: TypeAlias = Match | Comparison | Not | Junction
+type Node = Match | Comparison | Not | Junction
 
 
 def parse(query: str) -> Node | None:

@@ -15,7 +15,7 @@ from sextant._shared.promlib.otlptranslator.resources import identifying_labels
 from sextant._systems.collector.datapoints.metric import parse_point
 from sextant._systems.collector.exporters.prometheus.naming import ResourceLabels
 
-Each = Callable[[Callable[[Any], None], Iterable[Any]], None]
+type Each = Callable[[Callable[[Any], None], Iterable[Any]], None]
 """Calls a function on each item, as ``isolation.Faults.each`` does."""
 
 

@@ -36,8 +36,8 @@ _MESSAGES: Final = {
         ("period", 12, False, ""),
     ],
 }
-Frame = tuple[str, str, int]
-Stack = tuple[Frame, ...]
+type Frame = tuple[str, str, int]
+type Stack = tuple[Frame, ...]
 
 
 def _profile_type() -> Any:

@@ -66,7 +66,7 @@ class ZPages:
         return _page(title, [_table(header, rows)])
 
 
-Page = tuple[str, Sequence[str], Iterable[Sequence[str]]]
+type Page = tuple[str, Sequence[str], Iterable[Sequence[str]]]
 
 
 def _service(overview: Overview) -> Page:

@@ -72,7 +72,7 @@ def _format(value: Value) -> str | None:
 GLOB: Final = Type(_glob, is_strict=True)
 FORMAT: Final = Type(_format)
 _OPTIONS: Final = (("function", optional(FUNCTION), None), ("replacement_format", FORMAT, None))
-Replace = Callable[[Context, str], str | None]
+type Replace = Callable[[Context, str], str | None]
 
 
 def replace_whole(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:

@@ -31,14 +31,14 @@ class Node:
     kind: Kind
     data: str = ""
     attributes: list[tuple[str, str]] = field(default_factory=list)
-    children: "list[Node]" = field(default_factory=list)
-    parent: "Node | None" = None
+    children: list[Node] = field(default_factory=list)
+    parent: Node | None = None
 
-    def append(self, child: "Node") -> None:
+    def append(self, child: Node) -> None:
         child.parent = self
         self.children.append(child)
 
-    def walk(self) -> "Iterator[Node]":
+    def walk(self) -> Iterator[Node]:
         """Yield this node and all its descendants, in document order."""
         yield self
         for child in self.children:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 from importlib import import_module
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from sextant._systems.collector.ottl.errors import EvalError
 from sextant._systems.collector.ottl.functions.xml_tree import Kind, Node
@@ -42,8 +42,8 @@ class Attribute:
         return self.value
 
 
-Found: TypeAlias = Node | Attribute
-Evaluate: TypeAlias = Callable[[Node], list[Found]]
+Found = Node | Attribute
+Evaluate = Callable[[Node], list[Found]]
 
 
 def select(document: Node, path: str) -> list[Found]:

@@ -20,7 +20,7 @@ class Entry:
 
     whole: Expression | None = None
     by_keys: Callable[[Sequence[Expression]], Expression] | None = None
-    fields: "dict[str, Entry]" = field(default_factory=dict)
+    fields: dict[str, Entry] = field(default_factory=dict)
 
 
 def expect(value: Value, kind: type, name: str) -> None:

@@ -31,7 +31,7 @@ def _kind(names: tuple[str, ...], what: str) -> Entry:
     return Entry(Expression(get, set_))
 
 
-def _state_entry(keys: "tuple[Expression, ...] | list[Expression] | object") -> Expression:
+def _state_entry(keys: tuple[Expression, ...] | list[Expression] | object) -> Expression:
     """Return the OTTL getter and setter for ``trace_state[key]``. ``keys`` must hold exactly one key.
 
     A modified member moves to the front, as W3C Trace Context requires.

@@ -94,7 +94,7 @@ def _pattern_problem(name: str, pattern: str) -> str:
     return ""
 
 
-Change = Callable[[Map, Client], None]
+type Change = Callable[[Map, Client], None]
 
 
 def compile_actions(actions: Sequence[Action]) -> Change:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from sextant._shared.foundation.formats.regex import Regex
 from sextant._systems.collector.processors.k8s_attributes.config import Extract, FieldRule
 
-Object = Mapping[str, Any]
+type Object = Mapping[str, Any]
 _OTEL_ANNOTATION: Final = FieldRule(tag_name="$1", key_regex=r"resource\.opentelemetry\.io/(.+)")
 _SCHEDULED: Final = Regex(r"(.*)-(\d{8})")
 _DAY: Final = 86400
@@ -31,7 +31,7 @@ class FieldRules:
         return read_fields(self.labels, found, "labels") | read_fields(self.annotations, found, "annotations")
 
 
-Reader = Callable[[Mapping[str, str]], Iterator[tuple[str, str]]]
+type Reader = Callable[[Mapping[str, str]], Iterator[tuple[str, str]]]
 
 
 def read_fields(readers: Sequence[Reader], found: Object, name: str) -> dict[str, str]:

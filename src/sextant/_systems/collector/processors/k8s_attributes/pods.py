@@ -37,7 +37,7 @@ from sextant._systems.collector.processors.k8s_attributes.owners import (
     read_fields,
 )
 
-Identifier = tuple[tuple[str, str], ...]
+type Identifier = tuple[tuple[str, str], ...]
 """A pod association key, as (source name, value) pairs. The name "" stands for the connection's address."""
 
 _KINDS: Final[Mapping[str, ResourceType]] = {

@@ -25,7 +25,7 @@ _REQUIRED: Final = {
 """The keys that each action needs."""
 
 
-def _check_required(config: "Operation | Transform") -> None:
+def _check_required(config: Operation | Transform) -> None:
     for key in _REQUIRED[config.action]:
         if not getattr(config, key):
             raise ValueError(f'missing required field "{key}" while "action" is {config.action}')

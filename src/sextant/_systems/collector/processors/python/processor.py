@@ -20,7 +20,7 @@ from sextant._systems.collector.processors.python.config import PythonConfig
 
 ITEMS: Final[dict[Signal, type[Item]]] = {Signal.TRACES: Span, Signal.METRICS: Point, Signal.LOGS: Record}
 
-Function = Callable[..., Any]
+type Function = Callable[..., Any]
 _sources: dict[str, bytes] = {}
 """The source of each module that was imported for a function, to notice at a reload that it has changed."""
 

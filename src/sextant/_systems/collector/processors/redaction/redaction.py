@@ -31,7 +31,7 @@ _DEEPEST: Final = 64
 _BODY_KINDS: Final = {kind: name.replace("redaction.", "redaction.body.") for kind, name in KINDS.items()}
 _REMEMBERED_SUMMARIES: Final = 256
 _MAX_REMEMBERED_LENGTH: Final = 4096
-_Notes = Sequence[tuple[str, str]]
+type _Notes = Sequence[tuple[str, str]]
 
 
 class _EncodedSpan:

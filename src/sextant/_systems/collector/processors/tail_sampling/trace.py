@@ -127,8 +127,8 @@ def _extents(times: list[tuple[int, int]]) -> list[int]:
     return extents
 
 
-AnyTrace = Trace | EncodedTrace
-Policy = Callable[[AnyTrace], Decision]
+type AnyTrace = Trace | EncodedTrace
+type Policy = Callable[[AnyTrace], Decision]
 """A sampling policy: returns its decision for a trace, or raises ``OttlError`` if evaluation fails."""
 
 

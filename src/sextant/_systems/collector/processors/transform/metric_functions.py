@@ -42,7 +42,7 @@ TEMPORALITY: Final = {"delta": 1, "cumulative": 2}
 _TEMPORALITY: Final = ("aggregation_temporality", one_of("aggregation temporality", *TEMPORALITY))
 _MONOTONIC: Final = ("is_monotonic", BOOL)
 _DISTRIBUTIONS: Final = frozenset({HISTOGRAM, EXPONENTIAL_HISTOGRAM, SUMMARY})
-_Extract = Callable[[Metric], list[Point]]
+type _Extract = Callable[[Metric], list[Point]]
 
 
 @declare_builder(METRICS, "convert_sum_to_gauge")

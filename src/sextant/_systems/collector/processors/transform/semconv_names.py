@@ -12,7 +12,7 @@ _SERVER: Final = 2
 _CLIENT: Final = 3
 _PRODUCER: Final = 4
 _CONSUMER: Final = 5
-Version = tuple[int, ...]
+type Version = tuple[int, ...]
 
 
 def rename_encoded(span: View, version: Version, original_key: str | None) -> None:

@@ -23,7 +23,7 @@ class ScraperConfig(Config, frozen=True):
     def __post_init__(self) -> None:
         check_measures([self.catalog], self.metrics)
 
-    def scraper(self, files: HostFiles, clock: Clock) -> "Scraper":
+    def scraper(self, files: HostFiles, clock: Clock) -> Scraper:
         """Create the scraper."""
         raise NotImplementedError
 

@@ -45,7 +45,7 @@ times the operations that waited
     include: DeviceMatch = DeviceMatch()
     exclude: DeviceMatch = DeviceMatch()
 
-    def scraper(self, files: HostFiles, clock: Clock) -> "DiskScraper":
+    def scraper(self, files: HostFiles, clock: Clock) -> DiskScraper:
         del clock
         return DiskScraper(self, files)
 
@@ -116,7 +116,7 @@ used
     include_mount_points: MountPointMatch = MountPointMatch()
     exclude_mount_points: MountPointMatch = MountPointMatch()
 
-    def scraper(self, files: HostFiles, clock: Clock) -> "FilesystemScraper":
+    def scraper(self, files: HostFiles, clock: Clock) -> FilesystemScraper:
         del clock
         return FilesystemScraper(self, files)
 

@@ -46,7 +46,7 @@ class NetworkConfig(ScraperConfig, frozen=True):
     include: InterfaceMatch = InterfaceMatch()
     exclude: InterfaceMatch = InterfaceMatch()
 
-    def scraper(self, files: HostFiles, clock: Clock) -> "NetworkScraper":
+    def scraper(self, files: HostFiles, clock: Clock) -> NetworkScraper:
         del clock
         return NetworkScraper(self, files)
 

@@ -36,7 +36,7 @@ class Stat:
     fields: list[str]
 
     @classmethod
-    def read(cls, files: HostFiles, pid: int) -> "Stat":
+    def read(cls, files: HostFiles, pid: int) -> Stat:
         text = files.text(f"/proc/{pid}/stat")
         begin, end = text.index("("), text.rindex(")")
         return cls(text[begin + 1 : end], text[end + 2 :].split())
@@ -129,7 +129,7 @@ class ProcessConfig(ScraperConfig, frozen=True):
     def __post_init__(self) -> None:
         check_measures([self.catalog], self.metrics, self.resource_attributes)
 
-    def scraper(self, files: HostFiles, clock: Clock) -> "ProcessScraper":
+    def scraper(self, files: HostFiles, clock: Clock) -> ProcessScraper:
         return ProcessScraper(self, files, clock)
 
 

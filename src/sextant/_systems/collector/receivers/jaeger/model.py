@@ -10,7 +10,7 @@ from sextant._shared.foundation.concurrency.timeslices import with_checkpoints
 from sextant._shared.wire.proto.classes import messages
 from sextant._systems.collector.receivers.thrift import Fields, ThriftError
 
-Tags = dict[str, Any]
+type Tags = dict[str, Any]
 
 _SECOND: Final = 1_000_000_000
 _MICROSECOND: Final = 1000

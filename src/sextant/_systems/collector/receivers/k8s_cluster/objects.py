@@ -13,7 +13,7 @@ from sextant._systems.collector.receivers.k8s_cluster.config import CATALOG, K8s
 from sextant._systems.collector.receivers.scraping.builder import MetricsRecorder
 from sextant._systems.collector.receivers.scraping.catalog import Catalog, MetricDefinition
 
-Object = Mapping[str, Any]
+type Object = Mapping[str, Any]
 
 _WORD_BOUNDARY: Final = re.compile(
     r"[ .-]|(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|(?<=[A-Za-z])(?=[0-9])|(?<=[0-9])(?=[A-Za-z])"

@@ -10,7 +10,7 @@ from sextant._shared.foundation.errors import one_sentence
 from sextant._shared.wire.http.messages import TransportError
 from sextant._systems.collector.cluster import ResourceType, RestClient, Selection, StatusError
 
-Change = Callable[[str, Mapping[str, Any]], Awaitable[None]]
+type Change = Callable[[str, Mapping[str, Any]], Awaitable[None]]
 
 _CHANGES: Final = frozenset(("ADDED", "MODIFIED", "DELETED"))
 _GONE: Final = 410

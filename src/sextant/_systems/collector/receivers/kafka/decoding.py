@@ -13,7 +13,7 @@ from sextant._systems.collector.pdata.validation import TOO_MANY_MESSAGES, Malfo
 from sextant._systems.collector.receivers.stanza.entry import Entry
 from sextant._systems.collector.receivers.stanza.records import log_records
 
-Decoder = Callable[[bytes, int], Payload]
+type Decoder = Callable[[bytes, int], Payload]
 """Decodes a value that was observed at a time in Unix nanoseconds. Raises ``MalformedError``."""
 
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from sextant._systems.collector.kafka.client import library
 
-Partition = tuple[str, int]
+type Partition = tuple[str, int]
 _POLL_SECONDS: Final = 0.2
 _BATCH_RECORDS: Final = 500
 _BATCH_BYTES: Final = 4 << 20

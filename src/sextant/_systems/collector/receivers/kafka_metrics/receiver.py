@@ -39,7 +39,7 @@ CATALOG: Final = catalog(
     """,
     "-kafka.cluster.alias",
 )
-Offsets = dict[tuple[str, int], int]
+type Offsets = dict[tuple[str, int], int]
 
 
 class KafkaMetricsConfig(ClientConfig, frozen=True):

@@ -17,7 +17,7 @@ from sextant._systems.collector.receivers.kubelet_stats.pod_metadata import (
 )
 from sextant._systems.collector.receivers.scraping.builder import MetricsRecorder
 
-Stats = Mapping[str, Any]
+type Stats = Mapping[str, Any]
 
 _NANO: Final = 1_000_000_000
 _MEMORY: Final = {

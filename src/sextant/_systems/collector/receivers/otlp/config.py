@@ -12,7 +12,7 @@ class URLPath(str):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "URLPath":
+    def parse(cls, text: str) -> URLPath:
         try:
             path = urlsplit(text).path
         except ValueError as error:

@@ -41,7 +41,7 @@ _DELETED_SECONDS: Final = 120.0
 _STORED_POLLS: Final = 30
 _SETTLED_SECONDS: Final = 2.0
 """A directory that changed more recently may change again with the same timestamp, so its listing is not kept."""
-_Listings = dict[str, tuple[int, list[os.DirEntry[str]]]]
+type _Listings = dict[str, tuple[int, list[os.DirEntry[str]]]]
 """By directory: the time of its last change, and its entries."""
 
 

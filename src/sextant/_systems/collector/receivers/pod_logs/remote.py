@@ -119,7 +119,7 @@ class RemoteLogs:
             finally:
                 await response.close()
 
-    async def _take(self, key: str, run: Run, cursor: "_Cursor", lines: list[bytes]) -> None:
+    async def _take(self, key: str, run: Run, cursor: _Cursor, lines: list[bytes]) -> None:
         while self._outbox.is_blocked:
             await self._clock.sleep(1)
         stream = self._outbox.stream(run)

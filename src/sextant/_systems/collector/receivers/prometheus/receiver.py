@@ -57,7 +57,7 @@ class PrometheusReceiver(Sliced):
         if self._allocation is not None:
             await self._allocation.close()
 
-    def target(self, labels: Labels) -> "TargetAppender":
+    def target(self, labels: Labels) -> TargetAppender:
         """Return the appender that receives the scraped samples of the target with these labels."""
         conversion = Conversion(
             dict(labels),
@@ -67,7 +67,7 @@ class PrometheusReceiver(Sliced):
         )
         return TargetAppender(self, conversion)
 
-    def spawn(self, writer: "TargetAppender") -> None:
+    def spawn(self, writer: TargetAppender) -> None:
         """Start a task that delivers a writer's pending batches."""
         self._tasks.spawn(writer.deliver(), name="scraped metrics")
 

@@ -12,8 +12,8 @@ from sextant._systems.collector.receivers.scraping.settings import AttributeSett
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
 _NO_SETTINGS: Final = MetricSettings()
 
-AttributeValue = str | int | tuple[str, ...]
-Values = dict[tuple[tuple[str, AttributeValue], ...], list[float]]
+type AttributeValue = str | int | tuple[str, ...]
+type Values = dict[tuple[tuple[str, AttributeValue], ...], list[float]]
 
 
 class _Recorded:

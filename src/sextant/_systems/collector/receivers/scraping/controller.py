@@ -11,7 +11,7 @@ from sextant._systems.collector.component import Consumer, Duration, Payload, Se
 from sextant._systems.collector.receivers.obsreport import ReceiverCounters
 from sextant._systems.collector.receivers.scraping.settings import IntervalConfig
 
-Scrape = Callable[[], Awaitable[Payload | None]]
+type Scrape = Callable[[], Awaitable[Payload | None]]
 
 
 class ScrapeError(SextantError):

@@ -9,7 +9,7 @@ from typing import Any, Final
 from sextant._systems.collector.component import Settings
 from sextant._systems.collector.net.listeners import host_and_port
 
-Receive = Callable[[bytes, Any], None]
+type Receive = Callable[[bytes, Any], None]
 """The callback for each datagram, given its bytes and its sender's address: a host and port, or a path."""
 
 _BUFFER_BYTES: Final = 4 << 20

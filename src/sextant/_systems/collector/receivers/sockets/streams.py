@@ -24,7 +24,7 @@ class ConnectionAddresses:
     own: tuple[str, int]
 
 
-Serve = Callable[[asyncio.StreamReader, ConnectionAddresses], Awaitable[None]]
+type Serve = Callable[[asyncio.StreamReader, ConnectionAddresses], Awaitable[None]]
 """A connection handler, which reads the stream until it ends."""
 
 

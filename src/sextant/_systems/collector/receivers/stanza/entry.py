@@ -61,7 +61,7 @@ class Entry:
     def __reduce__(self) -> tuple[Any, ...]:
         return Entry, tuple([getattr(self, one.name) for one in fields(self)])
 
-    def copied(self) -> "Entry":
+    def copied(self) -> Entry:
         """Return an entry that can be changed without changing this one."""
         return Entry(
             copy_of(self.body),

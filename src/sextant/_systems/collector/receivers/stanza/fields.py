@@ -24,7 +24,7 @@ class Field:
         self._text = root + "".join([f'["{key}"]' if "." in key else f".{key}" for key in keys])
 
     @classmethod
-    def parse(cls, text: str) -> "Field":
+    def parse(cls, text: str) -> Field:
         """Parse a field reference. Bare ``attributes`` and ``resource`` are not allowed.
 
         Raises:
@@ -37,7 +37,7 @@ class Field:
         return field
 
     @classmethod
-    def rootable(cls, text: str) -> "Field":
+    def rootable(cls, text: str) -> Field:
         """Parse a field reference, allowing bare ``attributes`` and ``resource``."""
         root, *keys = list(_split(text))
         if root not in _ROOTS:
@@ -115,7 +115,7 @@ class RootableField(Field):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "RootableField":
+    def parse(cls, text: str) -> RootableField:
         field = cls.rootable(text)
         return cls(field.root, field.keys)
 

@@ -18,7 +18,7 @@ class ByteSize(int):
     __slots__ = ()
 
     @classmethod
-    def parse(cls, text: str) -> "ByteSize":
+    def parse(cls, text: str) -> ByteSize:
         """Parse a byte size such as ``16kb``, ``1MiB`` or ``1000``.
 
         Raises:

@@ -19,7 +19,7 @@ _WHOLE_MINUTES_SINCE: Final = 100_000_000 * _SECOND
 _EPOCHS: Final = {"s": _SECOND, "ms": 10**6, "us": 10**3, "ns": 1}
 _SPLIT_EPOCHS: Final = {"s.ms": 3, "s.us": 6, "s.ns": 9}
 _ABBREVIATION: Final = Regex(r"\b[A-Z]{2,5}\b")
-ReadTime = Callable[[Any, int], int]
+type ReadTime = Callable[[Any, int], int]
 """Parses a value into Unix nanoseconds, given the current time. Raises ``ValueError``."""
 
 

@@ -12,7 +12,7 @@ from sextant._systems.containers.docker.engine import Engine
 from sextant._systems.containers.docker.errors import InvalidParameterError
 from sextant._systems.containers.docker.filters import Filters
 
-Version = tuple[int, ...]
+type Version = tuple[int, ...]
 JSON_TYPE = ("content-type", "application/json")
 MAX_JSON_BYTES = 1 << 20
 
@@ -54,7 +54,7 @@ class Call:
         return body
 
 
-RouteHandler = Callable[[Call], Awaitable[Reply]]
+type RouteHandler = Callable[[Call], Awaitable[Reply]]
 
 
 class Route(NamedTuple):

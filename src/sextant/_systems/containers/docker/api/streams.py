@@ -4,7 +4,6 @@ import contextlib
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -31,8 +30,7 @@ from sextant._systems.containers.docker.times import parse_log_end, parse_unix_t
 from sextant._systems.containers.runtime.monitor.log import STDERR, STDOUT
 
 ROUTES = Routes()
-Item = TypeVar("Item")
-Session = Callable[[Client], Awaitable[None]]
+type Session = Callable[[Client], Awaitable[None]]
 
 
 class _ExecStart(Body):
@@ -217,7 +215,7 @@ def _terminal_size(call: Call) -> tuple[int, int]:
     return height, width
 
 
-async def _encoded(items: AsyncGenerator[Item], encode: Callable[[Item], bytes]) -> AsyncIterator[bytes]:
+async def _encoded[Item](items: AsyncGenerator[Item], encode: Callable[[Item], bytes]) -> AsyncIterator[bytes]:
     async with contextlib.aclosing(items):
         async for item in items:
             yield encode(item)

@@ -25,7 +25,7 @@ from sextant._systems.containers.docker.images.uploads import received
 from sextant._systems.containers.docker.model import hosts
 from sextant._systems.containers.docker.model.decoding import Body, decode
 
-Query = Mapping[str, list[str]]
+type Query = Mapping[str, list[str]]
 _UNSET = ("", "0", "false", "no", "none")
 _COPIED = {"target": "target", "platform": "platform", "cgroupparent": "cgroup-parent"}
 """The front end's option for each parameter that needs no translation."""

@@ -12,7 +12,7 @@ import contextlib
 import logging
 import signal
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.clock import timeout
 from sextant._shared.foundation.concurrency.tasks import first_of
@@ -43,8 +43,6 @@ _IMAGE_POLL_SECONDS = 2.0
 _SIGNAL_SECONDS = 30
 _FINAL_ERRORS = (SupersededError, pods.DeletedNamespaceError, NotFoundError)
 """What ends a restart policy's attempts: another owner runs the service, or what the container needs was deleted."""
-
-Result = TypeVar("Result")
 
 
 class Supervisor:
@@ -247,7 +245,7 @@ class Supervisor:
                 await self._signal(container, signal.SIGKILL, is_stop=True)
         await exited
 
-    async def _in_time(self, work: Coroutine[Any, Any, Result]) -> Result:
+    async def _in_time[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         """Fail if ``work`` hangs, as on a process in a dead mount. It goes on, so a late exit is still recorded."""
 
         async def attempt() -> Result | DockerError:

@@ -77,7 +77,7 @@ class Archives:
             await started.result()
 
     @contextlib.asynccontextmanager
-    async def _start(self, operation: str, view: View, **arguments: object) -> AsyncIterator["_Worker"]:
+    async def _start(self, operation: str, view: View, **arguments: object) -> AsyncIterator[_Worker]:
         """Give a worker, which is killed at the end of the block."""
         with contextlib.ExitStack() as ours:
             with contextlib.ExitStack() as theirs:
@@ -150,7 +150,7 @@ class _Worker:
         result: JSONObject = json.loads(line)
         return result
 
-    def __aiter__(self) -> "_Worker":
+    def __aiter__(self) -> _Worker:
         return self
 
     async def __anext__(self) -> bytes:

@@ -18,7 +18,7 @@ from sextant._systems.containers.runtime.unpack.inroot import open_directory
 from sextant._systems.containers.runtime.unpack.layer import OPAQUE_XATTR, is_whiteout
 
 MODIFIED, ADDED, DELETED = 0, 1, 2
-Change = tuple[str, int]
+type Change = tuple[str, int]
 """An absolute path, and the kind of its change."""
 
 _ENGINE_PATHS = {"/.dockerenv", "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/mtab", "/etc/resolv.conf"}

@@ -14,7 +14,7 @@ from sextant._systems.containers.runtime.unpack.stream import PIECE_BYTES, decom
 _BZIP2_MAGIC = re.compile(rb"BZh[1-9]1AY&SY")
 _XZ_MAGIC = b"\xfd7zXZ\0"
 _XZ_MEMORY_BYTES = 1 << 28
-_Decompressor = bz2.BZ2Decompressor | lzma.LZMADecompressor
+type _Decompressor = bz2.BZ2Decompressor | lzma.LZMADecompressor
 
 
 def decompressed(file: IO[bytes]) -> Iterator[bytes]:

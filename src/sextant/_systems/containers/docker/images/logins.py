@@ -1,7 +1,6 @@
 """The logins that clients send for registries. The engine keeps none."""
 
 import base64
-from typing import TypeVar
 
 from sextant._shared.images.oci.reference import DEFAULT_HOST
 from sextant._shared.images.remote.auth import Credentials
@@ -9,7 +8,6 @@ from sextant._shared.images.remote.hosts import canonical_host
 from sextant._systems.containers.docker.errors import InvalidParameterError
 from sextant._systems.containers.docker.model.decoding import Body, decode
 
-Target = TypeVar("Target")
 _HUB_ADDRESS = "https://index.docker.io/v1/"
 
 
@@ -48,7 +46,7 @@ def parse_logins(header: str) -> dict[str, Credentials]:
     return {host_of(address): logins[address].credentials for address in exact_last}
 
 
-def _decode_header(header: str, target: type[Target]) -> Target:
+def _decode_header[Target](header: str, target: type[Target]) -> Target:
     standard = header.replace("-", "+").replace("_", "/")  # clients use either alphabet
     try:
         return decode(base64.b64decode(f"{standard}=="), target)

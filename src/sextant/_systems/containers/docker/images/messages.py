@@ -8,7 +8,7 @@ from sextant._shared.images.oci.manifest import Descriptor
 from sextant._systems.containers.docker.errors import DockerError
 from sextant._systems.containers.docker.images.names import short_id
 
-Messages = AsyncGenerator[JSONObject]
+type Messages = AsyncGenerator[JSONObject]
 """An operation, which runs while its messages are read, and is cancelled by closing it."""
 
 

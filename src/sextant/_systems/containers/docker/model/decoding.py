@@ -7,14 +7,12 @@ Two keys that match one field are applied in their order.
 import json
 import re
 from functools import cache
-from typing import Annotated, Any, NoReturn, TypeVar
+from typing import Annotated, Any, NoReturn
 
 import msgspec
 from msgspec import inspect
 
 from sextant._systems.containers.docker.errors import InvalidParameterError
-
-Target = TypeVar("Target")
 
 StrSlice = Annotated[list[str], msgspec.Meta(extra={"accepts_string": True})]
 """A list of strings, for which a client may send one string."""
@@ -35,7 +33,7 @@ class Body(msgspec.Struct, rename="pascal"):
     """The base of a request's types. The field ``working_dir`` has the key ``WorkingDir``, and needs a default."""
 
 
-def decode(body: bytes, target: type[Target]) -> Target:
+def decode[Target](body: bytes, target: type[Target]) -> Target:
     """Decode ``body``, or raise InvalidParameterError. An empty body gives the defaults."""
     return convert(parse_json(body or b"null"), target)
 
@@ -64,7 +62,7 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is no JSON")
 
 
-def convert(document: object, target: type[Target]) -> Target:
+def convert[Target](document: object, target: type[Target]) -> Target:
     """Do what ``decode`` does, with a document that has been parsed already."""
     kind: Any = target
     try:

@@ -40,7 +40,7 @@ class Listener:
     port: int
     system_port: int = 0
     resources: AsyncExitStack = field(default_factory=AsyncExitStack)
-    on_ipv6: "Listener | None" = None
+    on_ipv6: Listener | None = None
     """The same port on ``::1``, which a binding without an address gets while no other asks for it."""
 
 

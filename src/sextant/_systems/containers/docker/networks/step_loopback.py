@@ -18,7 +18,7 @@ from sextant._shared.images.building.network import LoopbackServer
 from sextant._systems.kubernetes.node.net.forwarder import MAX_CONNECTIONS, PortForwarder
 from sextant._systems.kubernetes.node.net.machine_network import MachineNetwork
 
-_Place = tuple[Path, str, int]
+type _Place = tuple[Path, str, int]
 """A network namespace, and an address and a port in it."""
 
 

@@ -20,7 +20,7 @@ from sextant._shared.foundation.formats.regex import Regex
 from sextant._systems.containers.docker.times import SECOND
 from sextant._systems.containers.runtime.monitor.log import STREAM_NAMES
 
-Message = tuple[int, bytes]
+type Message = tuple[int, bytes]
 """A stream's number, and the text."""
 
 _POLL_SECONDS = 0.05

@@ -71,7 +71,7 @@ class Selection:
     limit: int = 0
 
     @classmethod
-    def of(cls, message: JSONMapping) -> "Selection":
+    def of(cls, message: JSONMapping) -> Selection:
         platforms = [platform_of(one) for one in message["platforms"]]
         return cls(platforms, message.get("allMetadata", False), message.get("manifestLimit", 0))
 

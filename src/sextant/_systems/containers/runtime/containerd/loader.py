@@ -26,7 +26,7 @@ class LazyAPI:
         self._directory = context.config.root / "containerd"
 
     @cached_property
-    def loaded(self) -> "server.API":
+    def loaded(self) -> server.API:
         return server.API(self._context, self._directory)
 
     async def recover(self) -> None:

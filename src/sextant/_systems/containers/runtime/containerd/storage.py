@@ -4,7 +4,7 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
@@ -16,8 +16,6 @@ from sextant._systems.containers.runtime.image.sharing import BorrowedImageStore
 
 GC = "containerd.io/gc."
 """The prefix of the labels that direct garbage collection."""
-
-T = TypeVar("T")
 
 
 class Resource(NamedTuple):
@@ -162,7 +160,7 @@ def checked_digest(digest: str) -> str:
     return digest
 
 
-async def uninterrupted(work: Awaitable[T]) -> T:
+async def uninterrupted[T](work: Awaitable[T]) -> T:
     """Await ``work``. If the client goes away meanwhile, the cancellation takes effect only when ``work`` has ended."""
     task = asyncio.ensure_future(work)
     try:

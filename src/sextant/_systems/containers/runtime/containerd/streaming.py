@@ -8,7 +8,7 @@ Streams carry archives, progress and credentials. Bytes flow only as far as thei
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
@@ -17,8 +17,6 @@ from sextant._systems.containers.runtime.errors import AlreadyExistsError, NotFo
 
 TYPES = "containerd.types.transfer."
 _WINDOW_BYTES = 1 << 20
-
-T = TypeVar("T")
 
 
 class ClientStream:
@@ -61,7 +59,7 @@ class ClientStream:
             self.send("Data", {"data": piece})
             await self._while_open(self.outgoing.join())
 
-    async def _while_open(self, work: Awaitable[T]) -> T:
+    async def _while_open[T](self, work: Awaitable[T]) -> T:
         task = asyncio.ensure_future(work)
         either: list[asyncio.Future[Any]] = [task, self.ended]
         try:

@@ -21,7 +21,7 @@ from sextant._systems.containers.runtime.image.store import Image, ImageStore
 from sextant._systems.containers.runtime.image.transfer import Transfer
 from sextant._systems.containers.runtime.pods.state import State
 
-Message = dict[str, Any]
+type Message = dict[str, Any]
 
 
 class ImageService:

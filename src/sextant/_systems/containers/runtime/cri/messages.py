@@ -1,13 +1,12 @@
 """Rendering sandboxes and containers as CRI messages, and the filters of the list calls."""
 
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._systems.containers.runtime.image.store import ImageStore
 from sextant._systems.containers.runtime.pods.state import Container, Sandbox
 
 _ROOT = "linux"
-_Listed = TypeVar("_Listed", Sandbox, Container)
 
 
 def sandbox_item(sandbox: Sandbox) -> dict[str, Any]:
@@ -67,7 +66,7 @@ def container_status(container: Container, images: ImageStore) -> dict[str, Any]
     }
 
 
-def labelled(candidates: Iterable[_Listed], given: dict[str, Any]) -> list[_Listed]:
+def labelled[Listed: (Sandbox, Container)](candidates: Iterable[Listed], given: dict[str, Any]) -> list[Listed]:
     """Return the sandboxes or containers that have the labels of the CRI list filter ``given``."""
     wanted = (given.get("labelSelector") or {}).items()
     return [candidate for candidate in candidates if wanted <= (candidate.config.get("labels") or {}).items()]

@@ -32,7 +32,7 @@ from sextant._systems.containers.runtime.probe import HostFeatures
 from sextant._systems.containers.runtime.streaming.server import StreamingServer
 
 RUNTIME_NAME = "sextant"
-Message = dict[str, Any]
+type Message = dict[str, Any]
 
 
 class RuntimeService:

@@ -320,7 +320,7 @@ class ImageStore:
         diff_id: str,
         chain_id: str,
         parent: str,
-        below: "asyncio.Task[None] | None",
+        below: asyncio.Task[None] | None,
         download: Download | None,
     ) -> None:
         async with self._locks.hold(chain_id):

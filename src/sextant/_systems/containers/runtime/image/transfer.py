@@ -27,7 +27,7 @@ from sextant._systems.containers.runtime.image.verification import Verifiers
 from sextant._systems.containers.runtime.system.keyed_lock import KeyedLocks
 
 _PARALLEL_BLOBS = 3
-_OnResolved = Callable[[str, Sequence[Descriptor]], None]
+type _OnResolved = Callable[[str, Sequence[Descriptor]], None]
 
 logger = logging.getLogger("sextant.runtime.transfer")
 

@@ -31,7 +31,7 @@ _REFUSES_THE_REST = re.compile(
     r'policy drop|^\s*(counter packets \d+ bytes \d+ )?(drop|reject|xt target "?REJECT)', re.MULTILINE
 )
 
-Run = Callable[..., Awaitable[Outcome]]
+type Run = Callable[..., Awaitable[Outcome]]
 
 
 async def let_through(bridge: str, run: Run = run_program) -> bool:

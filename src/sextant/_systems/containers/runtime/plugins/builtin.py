@@ -49,7 +49,7 @@ from sextant._systems.containers.runtime.system.records import RecordStore
 from sextant._systems.containers.runtime.tasks.runc import Runc
 from sextant._systems.containers.runtime.tasks.wasm import WasmHandler
 
-Create = Callable[[Any, Deps], Any]
+type Create = Callable[[Any, Deps], Any]
 
 logger = logging.getLogger("sextant.runtime.plugins")
 

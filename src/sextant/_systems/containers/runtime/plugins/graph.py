@@ -26,7 +26,7 @@ from sextant._systems.containers.runtime.config_forms.plugin_names import API_PA
 from sextant._systems.containers.runtime.probe import HostFeatures
 
 KIND_PREFIX = "runtime."
-Loader = Callable[[], Factory[Any, Any]]
+type Loader = Callable[[], Factory[Any, Any]]
 
 logger = logging.getLogger("sextant.runtime.plugins")
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-Listener = Callable[[dict[str, Any], Any], None]
+type Listener = Callable[[dict[str, Any], Any], None]
 
 
 class EventHub:

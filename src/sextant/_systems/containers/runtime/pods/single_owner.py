@@ -64,10 +64,10 @@ class Place(NamedTuple):
     device: str
     path: str
 
-    def contains(self, other: "Place") -> bool:
+    def contains(self, other: Place) -> bool:
         return self.device == other.device and PurePosixPath(other.path).is_relative_to(self.path)
 
-    def overlaps(self, other: "Place") -> bool:
+    def overlaps(self, other: Place) -> bool:
         return self.contains(other) or other.contains(self)
 
 

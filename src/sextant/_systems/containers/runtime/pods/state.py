@@ -8,7 +8,7 @@ import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant._shared.cri.annotations import KEPT_LAYER
 from sextant._shared.foundation.files import presence
@@ -20,7 +20,6 @@ from sextant._systems.containers.runtime.system.records import RecordStore
 
 logger = logging.getLogger("sextant.runtime.state")
 
-T = TypeVar("T")
 READY, NOT_READY = "SANDBOX_READY", "SANDBOX_NOTREADY"
 CREATED, RUNNING, EXITED, UNKNOWN = "CONTAINER_CREATED", "CONTAINER_RUNNING", "CONTAINER_EXITED", "CONTAINER_UNKNOWN"
 PINNED_LAYER = "pinnedLayer"
@@ -192,7 +191,7 @@ def _name(metadata: Mapping[str, Any]) -> str:
     return "_".join([*map(str, parts), str(metadata.get("attempt") or 0)])
 
 
-def _find(items: Mapping[str, T], key: str) -> T | None:
+def _find[T](items: Mapping[str, T], key: str) -> T | None:
     if key in items:
         return items[key]
     matches = [item for name, item in items.items() if name.startswith(key)] if len(key) >= 4 else []

@@ -47,7 +47,7 @@ _TOKEN_SECONDS = 60.0
 _MAX_TOKENS = 1000
 _DRAIN_SECONDS = 2.0
 
-Message = dict[str, Any]
+type Message = dict[str, Any]
 
 
 class StreamingServer:

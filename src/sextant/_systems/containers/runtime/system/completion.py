@@ -3,16 +3,13 @@
 import asyncio
 import logging
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from sextant._shared.foundation.component import Host
-
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.runtime.cri")
 
 
-async def complete(host: Host, work: Awaitable[T], name: str) -> T:
+async def complete[T](host: Host, work: Awaitable[T], name: str) -> T:
     """Run ``work`` to completion even if the caller is cancelled."""
     result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 

@@ -81,6 +81,6 @@ class Descriptor:
             _wake(future)
 
 
-def _wake(future: "asyncio.Future[None]") -> None:
+def _wake(future: asyncio.Future[None]) -> None:
     if not future.done():
         future.set_result(None)

@@ -10,7 +10,6 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from sextant._shared.foundation.files.mountinfo import mount_of, mount_table
 from sextant._shared.foundation.linux.privileges import is_in_user_namespace
@@ -21,8 +20,6 @@ MS_PRIVATE = 1 << 18
 _MNT_DETACH = 2
 _CLONE_FS = 0x200
 _MS_SLAVE = 1 << 19
-
-T = TypeVar("T")
 
 
 def mount(source: str, target: str, kind: str = "", flags: int = 0, options: str = "") -> None:
@@ -102,7 +99,7 @@ def mount_overlay_from(directory: Path, target: Path, flags: int, options: str) 
     run_in_thread(in_directory)
 
 
-def run_in_thread(work: Callable[[], T]) -> T:
+def run_in_thread[T](work: Callable[[], T]) -> T:
     """Run ``work`` in a throwaway thread, so that changes to per-thread state affect nothing else."""
     results: list[T] = []
     errors: list[BaseException] = []

@@ -114,7 +114,7 @@ class MonitorLink:
             raise MonitorGoneError(f"pod monitor in {self._directory} closed the connection")
         return reply
 
-    async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> "MonitorConnection":
+    async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> MonitorConnection:
         """Send a request with the file descriptors ``fds``; return the connection for its replies or frames."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         connection.setblocking(False)

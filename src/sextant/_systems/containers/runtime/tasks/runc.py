@@ -55,7 +55,7 @@ class Runc:
     def prepare(self, bundle: Path) -> None:
         """Make the last changes to the bundle of a pod's container, whose mounts are all in place now."""
 
-    def relocated(self, binary: str, root: Path) -> "Runc":
+    def relocated(self, binary: str, root: Path) -> Runc:
         """Return a copy of this handler that runs ``binary`` with the state directory ``root``."""
         other = copy.copy(self)
         vars(other).update(binary=binary, _root=root)

@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta, status
@@ -121,31 +121,34 @@ class AdmissionPlugin(Protocol):
     async def validate(self, request: AdmissionRequest) -> None: ...
 
 
-_Phase = TypeVar("_Phase", bound=Callable[[Any, AdmissionRequest], Coroutine[Any, Any, None]])
-_Guard = Callable[[Any, AdmissionRequest], bool]
+type _Guard = Callable[[Any, AdmissionRequest], bool]
 # By function, so that neither an override nor a wrapper of a phase inherits its guard.
 _GUARDS: dict[object, _Guard] = {}
 
 
-def guarded_by(guard: _Guard) -> Callable[[_Phase], _Phase]:
+def guarded_by[Phase: Callable[[Any, AdmissionRequest], Coroutine[Any, Any, None]]](
+    guard: _Guard,
+) -> Callable[[Phase], Phase]:
     """Restrict a ``mutate`` or ``validate`` method to the requests for which ``guard(plugin, request)`` holds.
 
     The chain keeps the answer, so it may depend only on the resource, subresource and operation.
     """
 
-    def decorate(phase: _Phase) -> _Phase:
+    def decorate(phase: Phase) -> Phase:
         @functools.wraps(phase)
         async def guarded(self: Any, request: AdmissionRequest) -> None:
             if guard(self, request):
                 await phase(self, request)
 
         _GUARDS[guarded] = guard
-        return cast("_Phase", guarded)
+        return cast("Phase", guarded)
 
     return decorate
 
 
-def only_for(*resources: str, on: Sequence[str] = (CREATE, UPDATE, DELETE, CONNECT)) -> Callable[[_Phase], _Phase]:
+def only_for[Phase: Callable[[Any, AdmissionRequest], Coroutine[Any, Any, None]]](
+    *resources: str, on: Sequence[str] = (CREATE, UPDATE, DELETE, CONNECT)
+) -> Callable[[Phase], Phase]:
     """Restrict a phase to the operations ``on`` of ``resources``, such as ``pods/resize`` or ``jobs.batch``."""
     targets = {resource.partition("/")[::2] for resource in resources}
 
@@ -229,7 +232,7 @@ class AdmissionChain:
         name: str | None = None,
         subresource: str | None = None,
         options: JSONObject | None = None,
-    ) -> "RequestHooks":
+    ) -> RequestHooks:
         """Return the admission hooks of one request, to pass to a resource store.
 
         ``name`` and ``subresource`` default to those in the request's URL.

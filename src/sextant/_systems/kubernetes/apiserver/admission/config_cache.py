@@ -1,15 +1,13 @@
 """Cache of the parsed webhook configurations and admission policies, which every write consults."""
 
 from collections.abc import Callable, Hashable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._systems.kubernetes.apiserver.admission.matching import GROUP
 from sextant._systems.kubernetes.apiserver.objects.contract import WatchEvent
 from sextant._systems.kubernetes.apiserver.objects.resources import ResourceRegistry
-
-_T = TypeVar("_T")
 
 KINDS: Final = (
     "mutatingwebhookconfigurations",
@@ -37,11 +35,11 @@ class ConfigCache:
         self._sorted = None
         self._derived = {}
 
-    def derived(self, key: Hashable, derive: Callable[[Sequence[JSONObject]], _T]) -> _T:
+    def derived[T](self, key: Hashable, derive: Callable[[Sequence[JSONObject]], T]) -> T:
         """Return ``derive(self.all())``, which is kept under ``key`` until an object changes."""
         if key not in self._derived:
             self._derived[key] = derive(self.all())
-        found: _T = self._derived[key]
+        found: T = self._derived[key]
         return found
 
     def all(self) -> Sequence[JSONObject]:

@@ -68,7 +68,7 @@ class MatchConditions:
     rows: tuple[tuple[str, str], ...]
 
     @classmethod
-    def of(cls, wanted: JSONObject) -> "MatchConditions":
+    def of(cls, wanted: JSONObject) -> MatchConditions:
         rows = wanted.get("matchConditions") or []
         return cls(tuple((str(row.get("name", "")), str(row.get("expression", ""))) for row in rows))
 

@@ -24,7 +24,7 @@ class ObjectLister:
         self._registry = registry
         self._shared: frozenset[tuple[str, str]] = frozenset()
 
-    def read_only(self) -> "ObjectLister":
+    def read_only(self) -> ObjectLister:
         """Return a lister for a caller that modifies no result, so that some objects are parsed once for all."""
         lister = copy.copy(self)
         lister._shared = _SHARED  # noqa: SLF001 - of this class

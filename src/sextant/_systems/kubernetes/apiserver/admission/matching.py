@@ -37,7 +37,7 @@ class Target(NamedTuple):
     subresource: str
 
     @classmethod
-    def of(cls, request: AdmissionRequest) -> "Target":
+    def of(cls, request: AdmissionRequest) -> Target:
         resource = request.registered.resource
         return cls(request.operation, resource.group, resource.plural, request.subresource)
 

@@ -16,7 +16,7 @@ class ReinvocationContext:
         self._last: JSONObject | None = None
 
     @classmethod
-    def of(cls, plugin: str, request: AdmissionRequest) -> "ReinvocationContext":
+    def of(cls, plugin: str, request: AdmissionRequest) -> ReinvocationContext:
         """Return the reinvocation state that the plug-in named ``plugin`` keeps for an admission request.
 
         Call it at the start of each pass: in the second pass it marks the webhooks or policies to call again if other

@@ -58,7 +58,7 @@ class StaticTokens:
         self._users = {_digest(token): user for token, user in tokens.items()}
 
     @classmethod
-    def from_file(cls, path: Path) -> "StaticTokens":
+    def from_file(cls, path: Path) -> StaticTokens:
         """Read kube-apiserver's token file: lines of ``token,user,uid[,"group1,group2"]``.
 
         Raises:

@@ -34,7 +34,7 @@ class Binding:
     subjects: tuple[tuple[str, str], ...]
 
     @classmethod
-    def of(cls, obj: JSONObject) -> "Binding":
+    def of(cls, obj: JSONObject) -> Binding:
         namespace = meta.namespace(obj)
         reference = obj.get("roleRef") or {}
         subjects = (_subject(item, namespace) for item in obj.get("subjects") or ())

@@ -23,7 +23,7 @@ class Rule:
     urls: frozenset[str] = frozenset()
 
     @classmethod
-    def of(cls, document: Mapping[str, Any]) -> "Rule":
+    def of(cls, document: Mapping[str, Any]) -> Rule:
         def values(key: str) -> frozenset[str]:
             return frozenset(document.get(key) or ())
 
@@ -46,7 +46,7 @@ class Rule:
             and (not self.names or attributes.name in self.names)
         )
 
-    def covers(self, grant: "Grant") -> bool:
+    def covers(self, grant: Grant) -> bool:
         if not (ALL in self.verbs or grant.verb in self.verbs):
             return False
         if grant.url:
@@ -58,7 +58,7 @@ class Rule:
             and (not self.names or grant.name in self.names)
         )
 
-    def grants(self) -> Iterator["Grant"]:
+    def grants(self) -> Iterator[Grant]:
         """Expand the rule into single permissions, one per combination of verb and resource (and name) or URL."""
         for verb, url in itertools.product(sorted(self.verbs), sorted(self.urls)):
             yield Grant(verb, url=url)

@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.apiserver.persistence.leases import LeasePool
 if TYPE_CHECKING:
     from sextant._systems.kubernetes.apiserver.persistence.versionview import VersionView
 
-Spawn = Callable[[Coroutine[Any, Any, None], str], None]
+type Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 
 
 class ResourceStorage:
@@ -57,7 +57,7 @@ class ResourceStorage:
         self.hub.on_reset()
         self.cache.close()
 
-    async def follow(self, view: "VersionView") -> None:
+    async def follow(self, view: VersionView) -> None:
         """Keep all cached objects, current and future, converted to the API version of ``view``.
 
         Unwatched versions are not converted, so an unavailable conversion webhook does not block the storage version.

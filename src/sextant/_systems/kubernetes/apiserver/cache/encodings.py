@@ -16,7 +16,7 @@ IDLE_SECONDS: Final = 60.0
 _ENTRY_BYTES: Final = 100
 """What an entry takes beyond its data."""
 
-Encode = Callable[[StoredObject], bytes]
+type Encode = Callable[[StoredObject], bytes]
 
 
 @dataclass(eq=False, slots=True)

@@ -5,7 +5,7 @@ that of pods by node. These are made for whatever clients select by.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sextant._shared.foundation.clock import Clock
 from sextant._systems.kubernetes.apiserver.cache.cacher import DELETED, WatchCache, WatchCacheEvent
@@ -15,9 +15,8 @@ from sextant._systems.kubernetes.apiserver.persistence.encoded import FieldExtra
 
 _MOST_INDEXES = 8
 _MOST_CONDITIONS = 3
-_T = TypeVar("_T")
 
-Prepare = Callable[[list[StoredObject]], Awaitable[None]]
+type Prepare = Callable[[list[StoredObject]], Awaitable[None]]
 
 
 class Attribute(NamedTuple):
@@ -133,17 +132,17 @@ class ListIndexes:
         return index
 
 
-class WatchIndex(Generic[_T]):
+class WatchIndex[T]:
     """The watches of one key prefix, by a value that their selection requires."""
 
     def __init__(self) -> None:
-        self._by_value: dict[Attribute, dict[str | None, dict[_T, None]]] = {}
-        self._others: dict[_T, None] = {}
+        self._by_value: dict[Attribute, dict[str | None, dict[T, None]]] = {}
+        self._others: dict[T, None] = {}
 
     def __bool__(self) -> bool:
         return bool(self._by_value or self._others)
 
-    def add(self, watch: _T, selection: Selection) -> None:
+    def add(self, watch: T, selection: Selection) -> None:
         if condition := _listing_condition(selection):
             by_value = self._by_value.setdefault(condition.attribute, {})
             for value in condition.values or ():
@@ -151,7 +150,7 @@ class WatchIndex(Generic[_T]):
         else:
             self._others[watch] = None
 
-    def remove(self, watch: _T, selection: Selection) -> None:
+    def remove(self, watch: T, selection: Selection) -> None:
         if not (condition := _listing_condition(selection)):
             del self._others[watch]
             return
@@ -163,7 +162,7 @@ class WatchIndex(Generic[_T]):
         if not by_value:
             del self._by_value[condition.attribute]
 
-    def concerned_by(self, change: WatchCacheEvent) -> Iterator[_T]:
+    def concerned_by(self, change: WatchCacheEvent) -> Iterator[T]:
         """Yield once each watch that may match the object before or after the change."""
         found = dict(self._others)
         for attribute, by_value in self._by_value.items():

@@ -27,7 +27,7 @@ _CONCURRENT_PAGES = 4  # bounds the memory of the store's replies
 _MANY_OBJECTS = 1000  # looking at more is bulk work from the start
 _FEW_OBJECTS = 64  # are scanned
 _INDEXED_SHARE = 16  # so is a namespace with a smaller part of all objects than one in this many
-_Objects = list[StoredObject]
+type _Objects = list[StoredObject]
 
 
 @dataclass(frozen=True, slots=True)

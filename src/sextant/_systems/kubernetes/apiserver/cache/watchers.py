@@ -71,7 +71,7 @@ class Watcher:
         self.first = False
         self.stream.write_shared(frame)
 
-    def send_entry(self, entry: "Entry") -> None:
+    def send_entry(self, entry: Entry) -> None:
         """Write one event that a new watch needs to catch up.
 
         ``entry`` is (change, event type, object); the change is None for an object of the initial state.
@@ -120,8 +120,8 @@ class WatchGroup:
 
 
 # The change it comes from (None: it was there before), and what the watcher sees of it.
-Entry = tuple[WatchCacheEvent | None, str, StoredObject]
-GroupKey = tuple[bytes, str, str, str]
+type Entry = tuple[WatchCacheEvent | None, str, StoredObject]
+type GroupKey = tuple[bytes, str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class WatchHub:
         self,
         cache: WatchCache,
         clock: Clock,
-        timers: "WatchTimers",
+        timers: WatchTimers,
         spawn: Callable[[Coroutine[Any, Any, None], str], None],
     ) -> None:
         self.cache = cache

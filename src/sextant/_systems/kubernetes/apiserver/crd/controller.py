@@ -30,7 +30,7 @@ from sextant._systems.kubernetes.apiserver.objects.contract import ResourceStore
 from sextant._systems.kubernetes.apiserver.objects.resources import ResourceRegistry
 from sextant._systems.kubernetes.apiserver.webhooks.calls import WebhookClient
 
-Spawn = Callable[[Coroutine[Any, Any, None], str], None]
+type Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 _RETRY_SECONDS = 0.5
 _CLEANUP_POLL_SECONDS = 0.2
 _PAGE = 500

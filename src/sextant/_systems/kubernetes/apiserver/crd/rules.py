@@ -32,7 +32,7 @@ _NOT_CHECKED: Final = (
 REASONS: Final = (field.DUPLICATE, field.FORBIDDEN, field.INVALID, field.REQUIRED)
 _PART: Final = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 
-Schema = Mapping[str, Any]
+type Schema = Mapping[str, Any]
 
 
 class Rule(NamedTuple):
@@ -82,10 +82,10 @@ class RuleNode:
 
     rules: list[Rule]
     schema: Schema
-    properties: dict[str, "RuleNode"] = attribute(default_factory=dict)
-    each: "RuleNode | None" = None
+    properties: dict[str, RuleNode] = attribute(default_factory=dict)
+    each: RuleNode | None = None
     """The rules for every list item or map value."""
-    others: list["RuleNode"] = attribute(default_factory=list)
+    others: list[RuleNode] = attribute(default_factory=list)
     """The rules from ``allOf`` branches, which apply to the same value."""
     faults: list[str] = attribute(default_factory=list)
     """Compile errors. They occur only in CRDs stored before rules were validated."""

@@ -50,7 +50,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 
-Patch = Callable[[JSONObject], Any]
+type Patch = Callable[[JSONObject], Any]
 
 
 async def patch(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:

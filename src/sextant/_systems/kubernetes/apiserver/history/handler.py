@@ -77,7 +77,7 @@ class HistoryHandler:
         document = {"items": items, "gaps": gaps, "truncated": is_truncated}
         return bytes_reply(msgspec.json.encode(document), "application/json")
 
-    async def _read(self, query: Query, limit: int, access: "_Access") -> tuple[list[bytes], bool]:
+    async def _read(self, query: Query, limit: int, access: _Access) -> tuple[list[bytes], bool]:
         """Return the newest records that the user may see, and whether there are more."""
         records: list[bytes] = []
         room, last = _MAX_RESPONSE_BYTES, None

@@ -10,7 +10,7 @@ from sextant._systems.kubernetes.apiserver.objects.slicer import AT_ONCE, Slicer
 from sextant._systems.kubernetes.apiserver.persistence.fencing import Reservation
 
 # From the live object (None: it does not exist) to the wished one. The input is the transform's own copy.
-Transform = Callable[[JSONObject | None], Awaitable[JSONObject]]
+type Transform = Callable[[JSONObject | None], Awaitable[JSONObject]]
 
 
 class AdmissionHooks(Protocol):
@@ -87,7 +87,7 @@ class WatchEvent:
     old: JSONObject | None = None
 
 
-Observer = Callable[[WatchEvent], None]
+type Observer = Callable[[WatchEvent], None]
 
 
 class Subscription(Protocol):

@@ -4,7 +4,7 @@ Such a function is interrupted at the first conversion that is not at hand, and 
 """
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import orjson
 
@@ -12,8 +12,6 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.owner_versions import Versions
 from sextant._shared.kube.apimachinery.schema import Schema
 from sextant._systems.kubernetes.apiserver.objects.slicer import AT_ONCE, Slicer
-
-_Result = TypeVar("_Result")
 
 
 class Conversions(NamedTuple):
@@ -27,9 +25,9 @@ class _NotConvertedError(Exception):
     """Its arguments are an encoded object and the version in which it is needed."""
 
 
-async def with_versions(
-    conversions: Conversions | None, work: Callable[..., _Result], slicer: Slicer = AT_ONCE
-) -> _Result:
+async def with_versions[Result](
+    conversions: Conversions | None, work: Callable[..., Result], slicer: Slicer = AT_ONCE
+) -> Result:
     """Return ``work(versions=...)``, which must have no effect before its last conversion."""
     if conversions is None:
         return await slicer.run(work)

@@ -8,7 +8,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.kinds.zerovalues import empty_lists
 
-EmptyFields = list[tuple[JSONObject, str, object]]
+type EmptyFields = list[tuple[JSONObject, str, object]]
 """Each field's holder, name and value."""
 
 _METADATA: JSONObject = {"generateName": "", "labels": {}, "annotations": {}, "finalizers": [], "ownerReferences": []}

@@ -57,12 +57,12 @@ class KindRules:
     what every object of a built-in kind holds, which a creator therefore does not own.
     """
 
-    resource: "Resource"
-    schema: "Callable[[], Schema | None]"
-    strategy: "Strategy"
+    resource: Resource
+    schema: Callable[[], Schema | None]
+    strategy: Strategy
     validate_schema: bool = False
     hooks: WriteHooks = NO_HOOKS
-    expressions: "Expressions | None" = None
+    expressions: Expressions | None = None
     canonicalize: Callable[[JSONObject], None] | None = None
     zero_object: Callable[[], JSONObject] = dict
     quirks: frozenset[Quirk] = frozenset()
@@ -155,7 +155,7 @@ def violations(rules: KindRules, new: JSONObject, old: JSONObject | None, subres
     return errors + new_errors(broken, strategy.validate(old)) if broken else errors
 
 
-def _schema_violations(schema: "Schema", obj: JSONObject, subresource: str) -> list[FieldError]:
+def _schema_violations(schema: Schema, obj: JSONObject, subresource: str) -> list[FieldError]:
     """Validate a custom resource. At ``/status`` the status is the document, so the paths in details start there."""
     if subresource != "status":
         return schema.validate(obj)

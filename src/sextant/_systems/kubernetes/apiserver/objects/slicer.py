@@ -2,14 +2,11 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.concurrency.timeslices import TimeSlice, checkpoint, run_in_slices
 from sextant._shared.kube.apimachinery.steps import AFTER_STEPS
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 LARGE_BYTES: Final = 64 * 1024
 LARGE_YAML_BYTES: Final = 8 * 1024
@@ -37,7 +34,7 @@ class Slicer:
         if self.is_large:
             await TimeSlice(self._clock).wait()
 
-    async def run(self, stage: Callable[_P, _T], /, *arguments: _P.args, **keywords: _P.kwargs) -> _T:
+    async def run[**P, T](self, stage: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         if not self.is_large:
             return stage(*arguments, **keywords)
         await self.pause()
@@ -46,7 +43,7 @@ class Slicer:
         await self.pause()
         return result
 
-    async def run_repeatable(self, stage: Callable[[], _T]) -> _T:
+    async def run_repeatable[T](self, stage: Callable[[], T]) -> T:
         """Like ``run``, for a stage that may be started twice. One that finds its result in a cache never waits."""
         if not self.is_large:
             return stage()
@@ -57,7 +54,7 @@ AT_ONCE: Final = Slicer()
 """For a write that no request has made. It is shared, so it never meets an object."""
 
 
-def _with_checkpoints(stage: Callable[[], _T]) -> _T:
+def _with_checkpoints[T](stage: Callable[[], T]) -> T:
     token = AFTER_STEPS.set(checkpoint)
     try:
         return stage()

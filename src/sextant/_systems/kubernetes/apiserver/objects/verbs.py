@@ -70,16 +70,16 @@ _DEFAULT_LIST = ListOptions()
 class Commit(NamedTuple):
     """A write that the store has committed. ``old`` and ``new`` are stored values; None on create and on removal."""
 
-    resource: "Resource"
+    resource: Resource
     key: bytes
     revision: int
     old: bytes | None
     new: bytes | None
 
 
-CommitObserver = Callable[[Commit], None]
+type CommitObserver = Callable[[Commit], None]
 """Called in the writer's task after each commit. It must neither block nor raise."""
-_Transaction = Callable[[], Awaitable[int | None]]
+type _Transaction = Callable[[], Awaitable[int | None]]
 """Performs a write and returns its revision, or None if it lost a race."""
 
 

@@ -10,7 +10,7 @@ from sextant._shared.kube.kinds.kinds import Resource, catalog
 from sextant._systems.kubernetes.apiserver.openapi.operations import META, DescribedResource
 
 # The structural schema of a custom resource's version, None for built-in kinds.
-CustomSchema = Callable[[Resource], JSONObject | None]
+type CustomSchema = Callable[[Resource], JSONObject | None]
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
 _GVK = "x-kubernetes-group-version-kind"
 # What OpenAPI v2 cannot say.

@@ -1,24 +1,21 @@
 """Work on many stored objects, done in time slices."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.concurrency.timeslices import TimeSlice
 from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject
-
-_T = TypeVar("_T")
-_R = TypeVar("_R")
 
 FIRST_PAGE_SIZE: Final = 500
 _PAGE_BYTES: Final = 1024 * 1024
 _PAGE_SHARE: Final = 64
 
 
-async def map_in_slices(function: Callable[[_T], _R], items: Iterable[_T], clock: Clock | None) -> list[_R]:
+async def map_in_slices[T, R](function: Callable[[T], R], items: Iterable[T], clock: Clock | None) -> list[R]:
     """Return the result of ``function`` for each item. It yields between items only, so never for a single one."""
     time_slice = TimeSlice(clock)
-    results: list[_R] = []
+    results: list[R] = []
     for item in items:
         if results and time_slice.is_used_up():
             await time_slice.wait()

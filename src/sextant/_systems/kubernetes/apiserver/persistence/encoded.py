@@ -16,7 +16,7 @@ _API_VERSION = b'{"apiVersion":"'
 _PARTIAL = b'{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{"resourceVersion":"%d",%b}'
 
 # From an object to the fields its selectors may name.
-FieldExtractor = Callable[[JSONObject], Mapping[str, str]]
+type FieldExtractor = Callable[[JSONObject], Mapping[str, str]]
 
 
 class _LabelsOnly(msgspec.Struct):
@@ -150,7 +150,7 @@ class StoredObject:
             found = self._fields[api_version] = extract(orjson.loads(self.json(api_version)))
         return found
 
-    def at(self, revision: int) -> "StoredObject":
+    def at(self, revision: int) -> StoredObject:
         """Return the same object with a later revision, for a DELETED event."""
         later = StoredObject(self.key, revision, self.value)
         later.views = self.views

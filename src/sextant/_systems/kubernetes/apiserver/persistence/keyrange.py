@@ -46,7 +46,7 @@ async def latest_revision(engine: Backend) -> int:
 class ObjectStorage:
     """Reads and writes the objects of one resource, which share a key prefix in the store."""
 
-    def __init__(self, engine: Backend, prefix: bytes, leases: "LeasePool | None" = None) -> None:
+    def __init__(self, engine: Backend, prefix: bytes, leases: LeasePool | None = None) -> None:
         self.engine = engine
         self.abandoned_writes = 0
         """How many writes were left to the store by a request that ended. They may be committed yet."""

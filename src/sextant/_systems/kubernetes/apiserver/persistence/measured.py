@@ -1,7 +1,7 @@
 """Counts and times a resource's requests to the store, under kube-apiserver's metric names."""
 
 from collections.abc import Awaitable
-from typing import Final, TypeVar
+from typing import Final
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.instruments import PROCESS
@@ -23,7 +23,6 @@ _BOUNDS: Final = (0.005, 0.025, 0.1, 0.4, 1, 5, 30)
 _SECONDS: Final = PROCESS.histogram("etcd_request_duration_seconds", "Time of a store request.", _BOUNDS, *_LABELS)
 _TOTAL: Final = PROCESS.counter("etcd_requests_total", "Store requests.", *_LABELS)
 _ERRORS: Final = PROCESS.counter("etcd_request_errors_total", "Store requests that failed or were given up.", *_LABELS)
-_Response = TypeVar("_Response")
 
 
 class MeasuredBackend:
@@ -45,7 +44,7 @@ class MeasuredBackend:
     async def lease_grant(self, ttl: int, lease_id: int = 0) -> LeaseStatus:
         return await self._backend.lease_grant(ttl, lease_id)
 
-    async def _measured(self, operation: str, call: Awaitable[_Response]) -> _Response:
+    async def _measured[Response](self, operation: str, call: Awaitable[Response]) -> Response:
         labels, began = (self._group, operation, self._plural), self._clock.monotonic()
         try:
             return await call

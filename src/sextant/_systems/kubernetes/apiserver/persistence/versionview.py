@@ -12,7 +12,7 @@ from sextant._systems.kubernetes.apiserver.persistence.bulk import batches, map_
 from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject, api_version_of, decode, encode
 
 # Fills defaults in an object read from the store, in place; returns whether anything changed.
-ReadDefaults = Callable[[JSONObject], bool]
+type ReadDefaults = Callable[[JSONObject], bool]
 _BATCH_BYTES = 128 * 1024  # of objects in one call of a converter
 
 

@@ -44,7 +44,7 @@ class Credentials:
     front_proxy: FrontProxy = field(default_factory=FrontProxy)
 
     @classmethod
-    def of(cls, pki: ClusterPKI) -> "Credentials":
+    def of(cls, pki: ClusterPKI) -> Credentials:
         kubelet, proxy = pki.kubelet_client(), pki.front_proxy_client()
         as_proxy = ClientTLS(cert_file=str(proxy.certificate), key_file=str(proxy.key))
         return cls(

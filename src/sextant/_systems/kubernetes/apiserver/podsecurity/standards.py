@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from sextant._shared.foundation.formats.go.quoting import quote
 from sextant._systems.kubernetes.apiserver.podsecurity.pod import Pod, Violation, at, named, plural, quoted, using, who
 
-Violations = Iterator[Violation]
+type Violations = Iterator[Violation]
 LEVELS = ("privileged", "baseline", "restricted")
 _PROFILES = ("RuntimeDefault", "Localhost")
 _DEFAULT_CAPABILITIES = frozenset(
@@ -222,7 +222,7 @@ def _confined(pod: Pod) -> Violations:
         yield Violation("seccompProfile", detail)
 
 
-_Check = Callable[[Pod], Violations]
+type _Check = Callable[[Pod], Violations]
 _BASELINE: tuple[_Check, ...] = (
     *(_app_armor, _default_capabilities, _host_namespaces, _host_paths, _host_ports, _host_probes),
     *(_privileged, _host_proc_mount, _selinux, _unconfined, _sysctls, _host_process),

@@ -35,7 +35,7 @@ _PRIVATE_PREFIXES = ("impersonate-", "x-remote-")
 _UPGRADE_FIELDS = ("upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions")
 _MAX_ERROR_TEXT = 4096
 
-Fields = Sequence[tuple[str, str]]
+type Fields = Sequence[tuple[str, str]]
 
 
 class UnreachableError(StatusError):

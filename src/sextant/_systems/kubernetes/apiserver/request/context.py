@@ -69,4 +69,4 @@ class RequestContext:
             self.warnings.append(text[:MAX_WARNING_LENGTH])
 
 
-ApiHandler = Callable[[RequestContext], Awaitable[Reply]]
+type ApiHandler = Callable[[RequestContext], Awaitable[Reply]]

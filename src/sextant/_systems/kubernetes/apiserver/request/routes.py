@@ -8,7 +8,7 @@ from sextant._systems.kubernetes.apiserver.objects.resources import RegisteredRe
 from sextant._systems.kubernetes.apiserver.request.context import ApiHandler, RequestContext
 from sextant._systems.kubernetes.apiserver.request.delegates import Delegates
 
-SubresourceHandler = Callable[[RequestContext, RegisteredResource], Awaitable[Reply]]
+type SubresourceHandler = Callable[[RequestContext, RegisteredResource], Awaitable[Reply]]
 
 
 @dataclass(slots=True)

@@ -72,7 +72,7 @@ class ScalePaths:
     selector: tuple[str, ...]
 
     @classmethod
-    def of(cls, paths: JSONObject) -> "ScalePaths":
+    def of(cls, paths: JSONObject) -> ScalePaths:
         def parts(key: str) -> tuple[str, ...]:
             return tuple(str(paths.get(key) or "").strip(".").split(".")) if paths.get(key) else ()
 

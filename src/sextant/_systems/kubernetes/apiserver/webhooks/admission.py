@@ -70,7 +70,7 @@ class WebhookDispatcher:
             target, lambda _: [hook for hook in self.of(plural) if target.is_named_by(hook.settings.get("rules"))]
         )
 
-    async def seen_by(self, hook: Webhook, request: AdmissionRequest) -> "VersionedRequest | None":
+    async def seen_by(self, hook: Webhook, request: AdmissionRequest) -> VersionedRequest | None:
         """Return the request in the version that ``hook`` matches, or None if it does not match."""
         registered = await self.matcher.match(hook.settings, request)
         if registered is None:
@@ -92,7 +92,7 @@ class WebhookDispatcher:
         return seen if holds else None
 
     async def ask(
-        self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool
+        self, hook: Webhook, request: AdmissionRequest, seen: VersionedRequest, *, may_patch: bool
     ) -> list[Any]:
         """Call an admission webhook and return its JSON patch operations, which may be empty.
 
@@ -134,7 +134,7 @@ class WebhookDispatcher:
         return any(has_expired(obj, self.calls.clock.now()) for obj in own)
 
     async def _answer(
-        self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool
+        self, hook: Webhook, request: AdmissionRequest, seen: VersionedRequest, *, may_patch: bool
     ) -> review.AdmissionResponse:
         document = request_document(request, seen.registered)
         document |= {"object": seen.new, "oldObject": seen.old}

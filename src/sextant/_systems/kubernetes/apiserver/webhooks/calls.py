@@ -21,7 +21,7 @@ from sextant._systems.kubernetes.apiserver.webhooks.services import ServiceResol
 
 _CLIENTS_KEPT: Final = 256
 _LONGEST_ANSWER: Final = 16 << 20
-_Key = tuple[str, str | None, str, User]
+type _Key = tuple[str, str | None, str, User]
 
 
 class CallError(SextantError):

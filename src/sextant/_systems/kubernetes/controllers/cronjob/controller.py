@@ -28,7 +28,7 @@ from sextant._systems.kubernetes.controllers.job.planning import is_finished
 from sextant._systems.kubernetes.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant._systems.kubernetes.controllers.ownership import CONTROLLER_INDEX, by_controller
 
-Jobs = list[JSONObject]
+type Jobs = list[JSONObject]
 
 
 class CronJobController:

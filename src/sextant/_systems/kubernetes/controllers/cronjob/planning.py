@@ -12,7 +12,7 @@ from sextant._systems.kubernetes.controllers.cronjob.schedule import Interval, S
 from sextant._systems.kubernetes.controllers.job.planning import is_finished
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
-Jobs = list[JSONObject]
+type Jobs = list[JSONObject]
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 TOO_MANY_MISSED = 100

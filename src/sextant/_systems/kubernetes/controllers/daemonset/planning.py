@@ -11,7 +11,7 @@ from sextant._systems.kubernetes.controllers.daemonset.placement import placemen
 from sextant._systems.kubernetes.controllers.deployment.scaling import resolve
 from sextant._systems.kubernetes.controllers.history import HASH_LABEL
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 # What ``count_node`` counts besides the fields of the status.
 OUTDATED = "outdated"

@@ -22,7 +22,7 @@ from sextant._systems.kubernetes.controllers.ownership import (
     candidates,
 )
 
-ReplicaSets = list[JSONObject]
+type ReplicaSets = list[JSONObject]
 
 
 class NameTakenError(SextantError):

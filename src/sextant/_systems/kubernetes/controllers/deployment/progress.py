@@ -10,7 +10,7 @@ from sextant._systems.kubernetes.controllers.deployment.scaling import (
     total_status,
 )
 
-ReplicaSets = list[JSONObject]
+type ReplicaSets = list[JSONObject]
 
 PROGRESSING, AVAILABLE, REPLICA_FAILURE = "Progressing", "Available", "ReplicaFailure"
 TIMED_OUT, NEW_AVAILABLE, PAUSED, RESUMED = (

@@ -14,7 +14,7 @@ from sextant._shared.kube.kinds import schemas
 from sextant._shared.kube.kinds.defaults import is_same_template
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
-ReplicaSets = list[JSONObject]
+type ReplicaSets = list[JSONObject]
 
 _TEMPLATE_SCHEMA = f"{schemas.REF_PREFIX}io.k8s.api.core.v1.PodTemplateSpec"
 HASH_LABEL = "pod-template-hash"

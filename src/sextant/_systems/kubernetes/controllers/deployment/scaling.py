@@ -6,10 +6,10 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import annotations
 from sextant._systems.kubernetes.controllers.deployment.revisions import DESIRED_REPLICAS, MAX_REPLICAS, by_age
 
-ReplicaSets = list[JSONObject]
-Sizes = dict[str, int]
+type ReplicaSets = list[JSONObject]
+type Sizes = dict[str, int]
 
-IntOrPercent = int | str
+type IntOrPercent = int | str
 
 
 def replicas_of(obj: JSONObject) -> int:

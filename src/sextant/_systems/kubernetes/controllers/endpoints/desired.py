@@ -10,7 +10,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.kinds.docker_annotations import RESTART, STOPPED, annotation
 from sextant._systems.kubernetes.controllers import pods
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 

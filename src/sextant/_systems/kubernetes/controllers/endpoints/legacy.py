@@ -20,7 +20,7 @@ from sextant._systems.kubernetes.controllers.endpoints.desired import (
 from sextant._systems.kubernetes.controllers.endpoints.packing import HEADLESS_LABEL
 from sextant._systems.kubernetes.controllers.endpoints.slices import services_of_pod
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 MAX_ADDRESSES = 1000
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"

@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.controllers.endpoints.slices import SERVICE_IND
 from sextant._systems.kubernetes.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
@@ -26,7 +26,7 @@ _LEADER = "control-plane.alpha.kubernetes.io/leader"
 _NOT_MIRRORED = frozenset(
     {"endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"}
 )
-SliceKey = tuple[str, bytes]
+type SliceKey = tuple[str, bytes]
 
 
 class EndpointSliceMirroringController:

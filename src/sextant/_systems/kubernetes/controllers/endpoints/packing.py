@@ -7,7 +7,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import labels
 from sextant._systems.kubernetes.controllers.endpoints.desired import EndpointGroup, is_headless, ports_key
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 MAX_ENDPOINTS = 100
 SERVICE_LABEL = "kubernetes.io/service-name"

@@ -29,7 +29,7 @@ from sextant._systems.kubernetes.controllers.own_writes import RETRY_SECONDS, Ow
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 from sextant._systems.kubernetes.controllers.selectors import SelectorIndex
 
-Objects = list[JSONObject]
+type Objects = list[JSONObject]
 
 SERVICE_INDEX = "service"
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._systems.kubernetes.controllers import pods
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 FINALIZER = "batch.kubernetes.io/job-tracking"
 

@@ -31,7 +31,7 @@ from sextant._systems.kubernetes.controllers.own_writes import RETRY_SECONDS, Ow
 from sextant._systems.kubernetes.controllers.ownership import CONTROLLER_INDEX
 from sextant._systems.kubernetes.controllers.podcontrol import PodControl
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 BURST = 500
 MANAGER = "kubernetes.io/job-controller"

@@ -7,7 +7,7 @@ from sextant._shared.kube.apimachinery.meta import parse_rfc3339
 from sextant._systems.kubernetes.controllers import pods
 from sextant._systems.kubernetes.controllers.job.accounting import PodCounters, is_failed
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 BACKOFF_SECONDS = 10.0
 BACKOFF_MAXIMUM = 600.0

@@ -18,7 +18,7 @@ from sextant._systems.kubernetes.controllers.job.failures import (
     matching_rule,
 )
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"

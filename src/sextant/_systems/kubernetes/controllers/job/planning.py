@@ -12,7 +12,7 @@ from sextant._systems.kubernetes.controllers.job.failures import FinishedConditi
 from sextant._systems.kubernetes.controllers.job.perindex import is_per_index
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 MAX_GENERATED_PREFIX = 58
 COMPLETIONS_REACHED = FinishedCondition(

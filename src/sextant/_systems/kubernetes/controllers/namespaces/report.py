@@ -22,7 +22,7 @@ class DeletionReport:
     def is_done(self) -> bool:
         return not self.discovery_errors and not self.content_errors and not self.remaining
 
-    def include(self, other: "DeletionReport") -> None:
+    def include(self, other: DeletionReport) -> None:
         """Merge another report into this one."""
         self.remaining += other.remaining
         self.finalizers += other.finalizers

@@ -6,7 +6,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import rfc3339
 from sextant._systems.kubernetes.controllers import conditions
 
-Taints = list[JSONObject]
+type Taints = list[JSONObject]
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"

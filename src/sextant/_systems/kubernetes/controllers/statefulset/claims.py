@@ -9,7 +9,7 @@ from sextant._shared.kube.apimachinery.meta import owner_references
 from sextant._shared.kube.client.resources import PODS, STATEFULSETS, ResourceType
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 
-References = list[JSONObject]
+type References = list[JSONObject]
 
 
 def claim_name(stateful_set: JSONObject, template: JSONObject, number: int) -> str:

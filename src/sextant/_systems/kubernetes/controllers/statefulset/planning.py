@@ -12,7 +12,7 @@ from sextant._systems.kubernetes.controllers.history import HASH_LABEL, hash_of,
 from sextant._systems.kubernetes.controllers.ownership import controller_reference
 from sextant._systems.kubernetes.controllers.statefulset.claims import claim_name, owners
 
-Pods = list[JSONObject]
+type Pods = list[JSONObject]
 
 NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 INDEX_LABEL = "apps.kubernetes.io/pod-index"

@@ -17,7 +17,7 @@ class Directive:
 
     line: int
     words: list[str]
-    block: list["Directive"] = field(default_factory=list)
+    block: list[Directive] = field(default_factory=list)
 
 
 def parse(text: str) -> list[Directive]:

@@ -20,7 +20,7 @@ _NO_ANSWER = (TimeoutError, OSError, asyncio.IncompleteReadError)
 
 logger = logging.getLogger("sextant.node.dns")
 
-SocketOpener = Callable[[int], socket.socket]
+type SocketOpener = Callable[[int], socket.socket]
 """Opens an IPv4 socket of the given type, such as ``SOCK_DGRAM``, in some network namespace."""
 
 

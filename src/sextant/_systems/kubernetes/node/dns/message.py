@@ -70,7 +70,7 @@ class Answer:
     additional: Sequence[Record] = field(default_factory=tuple)
     recursion_available: bool = False
 
-    def mapped(self, change: Callable[[Record], Record]) -> "Answer":
+    def mapped(self, change: Callable[[Record], Record]) -> Answer:
         """Return the response with ``change`` applied to the records of all sections."""
         records, authority = [*map(change, self.records)], [*map(change, self.authority)]
         additional = [*map(change, self.additional)]

@@ -12,7 +12,7 @@ from sextant._shared.foundation.formats.regex import PatternError, Regex
 from sextant._systems.kubernetes.node.dns import message as dns
 from sextant._systems.kubernetes.node.dns.corefile import CorefileError
 
-Substitution = Callable[[str], str | None]
+type Substitution = Callable[[str], str | None]
 """Returns what a name becomes, or None if it does not match."""
 
 _GROUP = re.compile(r"\{(\d{1,3})\}")

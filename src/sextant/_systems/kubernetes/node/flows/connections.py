@@ -92,7 +92,7 @@ class Target(NamedTuple):
     port: int
 
     @classmethod
-    def of_key(cls, key: bytes) -> "Target":
+    def of_key(cls, key: bytes) -> Target:
         """Decode a set's key, in which each field is padded to four bytes."""
         return cls(str(ip_address(key[:-8])), PROTOCOLS.get(key[-8], ""), int.from_bytes(key[-4:-2]))
 

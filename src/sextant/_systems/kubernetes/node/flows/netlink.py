@@ -28,7 +28,7 @@ _ERROR, _DONE, _BATCH_BEGIN, _BATCH_END = 2, 3, 16, 17
 _REQUEST, _DUMP, _CREATE, _APPEND = 0x1, 0x300, 0x400, 0x800
 _SUBSYSTEM = 10
 _DYNAMIC_WITH_TIMEOUT = 0x30
-_Value = bytes | str | int | None
+type _Value = bytes | str | int | None
 
 
 class Tally(NamedTuple):

@@ -47,7 +47,7 @@ PORT_FORWARD_PROTOCOLS = (TUNNEL_PROTOCOL, V4, V4_BASE64, FORWARD_PROTOCOL)
 
 logger = logging.getLogger("sextant.node.server")
 
-_Section = Callable[[Request, list[str]], Awaitable[Reply]]
+type _Section = Callable[[Request, list[str]], Awaitable[Reply]]
 """Answers the paths that begin with one segment. It gets the other segments."""
 
 

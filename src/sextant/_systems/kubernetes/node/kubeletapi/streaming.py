@@ -22,8 +22,8 @@ from sextant._shared.wire.http.messages import (
 from sextant._shared.wire.limits import SESSION_PATIENCE_SECONDS
 from sextant._systems.kubernetes.node.kubeletapi.requesterror import RequestError
 
-Message = bytes | str
-Translation = Callable[[Message], Message | None]
+type Message = bytes | str
+type Translation = Callable[[Message], Message | None]
 
 
 def _as_it_is(message: Message) -> Message:

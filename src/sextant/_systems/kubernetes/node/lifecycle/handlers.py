@@ -27,8 +27,8 @@ from sextant._shared.wire.urls import build_url, join_host_port
 
 _USER_AGENT = f"kube-probe/{NEWEST}"
 
-RunCommand = Callable[[list[str]], Awaitable[str]]
-Forward = Callable[[int], tuple[str, int]]
+type RunCommand = Callable[[list[str]], Awaitable[str]]
+type Forward = Callable[[int], tuple[str, int]]
 """Returns the host and port to dial for a port of the pod."""
 
 MAX_REDIRECTS = 10

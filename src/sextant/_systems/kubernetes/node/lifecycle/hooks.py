@@ -18,7 +18,7 @@ from sextant._systems.kubernetes.node.lifecycle.handlers import UnsupportedHandl
 from sextant._systems.kubernetes.node.pod.spec import app_containers, init_containers
 from sextant._systems.kubernetes.node.runtime_status import Container, RuntimePodStatus
 
-Report = Callable[[str, str], None]
+type Report = Callable[[str, str], None]
 
 POST_START_SECONDS = 600.0
 

@@ -18,7 +18,7 @@ from sextant._shared.foundation.concurrency.tasks import TaskSet
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._systems.kubernetes.node.cri import CRIClient, CRIError
 
-Key = tuple[str, str, int]
+type Key = tuple[str, str, int]
 
 FIRST_BACKOFF_SECONDS = 10.0
 MAX_BACKOFF_SECONDS = 300.0

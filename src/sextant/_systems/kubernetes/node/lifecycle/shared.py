@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from sextant._shared.foundation.clock import Clock, timeout
 from sextant._shared.foundation.files.trees import remove_tree, tree_usage
@@ -39,8 +39,6 @@ from sextant._systems.kubernetes.node.volumes.sources import Context, object_dat
 if TYPE_CHECKING:  # simulated nodes record no flows
     from sextant._systems.kubernetes.node.flows.recorder import FlowRecorder
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 DELETE_SECONDS = 30.0
 
@@ -82,7 +80,7 @@ class PodServices:
     """Returns why a pod cannot have its host ports, or ""."""
     loopback: LoopbackForwarding | None = None
     docker_resolvers: DockerResolvers | None = field(default=None, kw_only=True)
-    flows: "FlowRecorder | None" = field(default=None, kw_only=True)
+    flows: FlowRecorder | None = field(default=None, kw_only=True)
     kept_files: KeptFiles | None = field(default=None, kw_only=True)
     is_on_node_ip_only: Callable[[Claim], bool] = lambda _claim: False
     """Whether a host port that is claimed on every address is mapped only on ``host_ip``."""
@@ -97,7 +95,7 @@ class PodServices:
     """On a dual-stack node, its address in the secondary IP family."""
     has_selinux: bool = field(default=False, kw_only=True)
 
-    async def run_blocking(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run_blocking[**P, T](self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run file system work in a thread. A simulated node has next to none, and runs it directly."""
         return work(*args, **kwargs) if self.is_simulated else await asyncio.to_thread(work, *args, **kwargs)
 

@@ -65,7 +65,7 @@ class PodWorker:
     ``predecessor`` is the worker of an older pod with the same name, which must finish first.
     """
 
-    def __init__(self, pod: JSONObject, services: PodServices, predecessor: "PodWorker | None" = None) -> None:
+    def __init__(self, pod: JSONObject, services: PodServices, predecessor: PodWorker | None = None) -> None:
         self.pod = pod
         self.is_removed = False
         self.done = asyncio.Event()

@@ -12,7 +12,7 @@ MAX_DATAGRAM_BYTES = 65535
 
 logger = logging.getLogger("sextant.node.forwarder")
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class DatagramForwarder:

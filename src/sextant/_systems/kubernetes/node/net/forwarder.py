@@ -20,8 +20,8 @@ CHUNK = 65536
 
 logger = logging.getLogger("sextant.node.forwarder")
 
-SocketMaker = Callable[[], socket.socket]
-Relay = Callable[[asyncio.StreamReader, asyncio.StreamWriter, asyncio.StreamWriter], Coroutine[None, None, None]]
+type SocketMaker = Callable[[], socket.socket]
+type Relay = Callable[[asyncio.StreamReader, asyncio.StreamWriter, asyncio.StreamWriter], Coroutine[None, None, None]]
 """Passes on what a client sends. It gets the client's reader and writer, and the target's writer."""
 
 

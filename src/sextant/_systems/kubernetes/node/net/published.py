@@ -38,7 +38,7 @@ REPORT_SECONDS = 10.0
 
 logger = logging.getLogger("sextant.node.ports")
 
-_Port = tuple[int, str]
+type _Port = tuple[int, str]
 
 
 class AddressPublisher:

@@ -21,7 +21,7 @@ from sextant._shared.wire.http.messages import TransportError
 REPEAT_SECONDS = 1500.0
 """The API server keeps an event for an hour, which leaves time for one repetition to be lost."""
 
-ServiceWarning = tuple[JSONObject, str, str]
+type ServiceWarning = tuple[JSONObject, str, str]
 """A Service, and the reason and message of an event."""
 
 logger = logging.getLogger("sextant.node.ports")

@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.node.plugins.protocols import REGISTRATION, cal
 
 POLL_SECONDS = 2.0
 _CALL_SECONDS = 5.0
-_Socket = tuple[Path, int]  # with the time it was made at: a new one under the same name is another plug-in
+type _Socket = tuple[Path, int]  # with the time it was made at: a new one under the same name is another plug-in
 
 logger = logging.getLogger("sextant.node.plugins")
 

@@ -18,7 +18,7 @@ class EnvironmentSourceError(Exception):
 
 
 # (kind, name) -> the data of that object, or None where it does not exist.
-Source = Callable[[str, str], Mapping[str, str] | None]
+type Source = Callable[[str, str], Mapping[str, str] | None]
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:

@@ -7,7 +7,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._systems.kubernetes.node.pod.resources import amount
 from sextant._systems.kubernetes.node.pod.spec import app_containers, find_container, init_containers
 
-Sizes = dict[str, JSONObject]
+type Sizes = dict[str, JSONObject]
 """``resources`` by container name; pod-level resources are under ``WHOLE``."""
 
 WHOLE = ""

@@ -6,7 +6,7 @@ from sextant._shared.foundation.formats.jsonio import JSONMapping
 from sextant._shared.kube.apimachinery.quantity import Quantity
 from sextant._systems.kubernetes.node.pod.spec import is_sidecar
 
-Amounts = dict[str, int]
+type Amounts = dict[str, int]
 
 
 def amount(resource: str, text: str | float) -> int:

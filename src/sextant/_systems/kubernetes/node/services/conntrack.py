@@ -34,7 +34,7 @@ class ServedFlows:
     def _places(self) -> tuple[object, object]:
         return self._by_address, self._by_node_port
 
-    def is_stale(self, flow: Flow, own_addresses: Collection[str], before: "ServedFlows") -> bool:
+    def is_stale(self, flow: Flow, own_addresses: Collection[str], before: ServedFlows) -> bool:
         """Whether a conntrack entry for a Service points to an address that is no longer one of its endpoints.
 
         ``before`` holds the previous Services, to detect deleted ones. ``own_addresses`` are the node's IPs.

@@ -20,7 +20,7 @@ from sextant._shared.kube.client.resources import SERVICEACCOUNTS, ResourceType
 from sextant._shared.kube.client.rest import RestClient
 from sextant._systems.kubernetes.node.volumes.sources import VolumePendingError, VolumeSourceError
 
-PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+type PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
 REQUESTS = ResourceType("certificates.k8s.io", "v1", "podcertificaterequests", "PodCertificateRequest")
 KEY_TYPES: dict[str, Callable[[], PrivateKey]] = {

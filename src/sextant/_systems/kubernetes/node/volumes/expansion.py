@@ -18,7 +18,7 @@ from sextant._shared.wire.grpc import GrpcError, Status
 from sextant._shared.wire.http.messages import TransportError
 from sextant._systems.kubernetes.node.volumes.sources import VolumeSourceError
 
-Expand = Callable[[int], Awaitable[bool]]
+type Expand = Callable[[int], Awaitable[bool]]
 """Expands a mounted volume to a size in bytes. Returns False if its driver has nothing to do on nodes."""
 
 _NOT_REQUIRED = "volume.kubernetes.io/node-expansion-not-required"

@@ -16,7 +16,7 @@ from sextant._systems.kubernetes.node.pod.environment import field_value, resour
 from sextant._systems.kubernetes.node.volumes.atomic_writer import PayloadFile
 from sextant._systems.kubernetes.node.volumes.trust import anchors, selected
 
-Files = dict[str, PayloadFile]
+type Files = dict[str, PayloadFile]
 
 DEFAULT_MODE = 0o644
 DEFAULT_TOKEN_SECONDS = 3607
@@ -204,7 +204,7 @@ def _owned_file(data: bytes, mode: int, pod: JSONMapping, user: int | None) -> P
     return PayloadFile(data, 0o600 if is_known else mode, owner)
 
 
-_Maker = Callable[[JSONMapping, int, Context], Awaitable[Files]]
+type _Maker = Callable[[JSONMapping, int, Context], Awaitable[Files]]
 _MAKERS: dict[str, _Maker] = {
     "configMap": _config_map,
     "secret": _secret,

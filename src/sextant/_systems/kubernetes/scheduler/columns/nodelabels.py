@@ -1,7 +1,6 @@
 """Dictionary-encoded node labels and taints, so that a rule is evaluated per distinct value, not per node."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Generic, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,10 +12,8 @@ MISSING = 0
 
 MAX_TABLES = 512
 
-V = TypeVar("V")
 
-
-class ValueColumn(Generic[V]):
+class ValueColumn[V]:
     """A dictionary-encoded column: each node slot holds the id of its value. Ids are never reused."""
 
     __slots__ = ("_id_of", "_present", "_tables", "ids", "values")
@@ -41,7 +38,7 @@ class ValueColumn(Generic[V]):
     def grow(self, added: int) -> None:
         self.ids = np.concatenate([self.ids, np.zeros(added, dtype=np.intp)])
 
-    def fork(self) -> "ValueColumn[V]":
+    def fork(self) -> ValueColumn[V]:
         twin: ValueColumn[V] = ValueColumn(0, self.values[0])
         twin.ids, twin.values, twin._id_of = self.ids.copy(), self.values.copy(), self._id_of.copy()
         return twin
@@ -84,7 +81,7 @@ class ValueColumn(Generic[V]):
         return judged
 
 
-LabelColumn = ValueColumn[str | None]
+type LabelColumn = ValueColumn[str | None]
 
 
 def satisfying(column: LabelColumn, requirement: Requirement) -> NDArray[np.bool_]:

@@ -6,7 +6,7 @@ number of pods.
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -15,13 +15,11 @@ from sextant._systems.kubernetes.scheduler.columns.sparse_sums import Numbers, S
 from sextant._systems.kubernetes.scheduler.podinfo import PodInfo
 from sextant._systems.kubernetes.scheduler.selectors import AffinityTerm, PodTerm
 
-T = TypeVar("T")
-
 MAX_CACHED_QUERIES = 512
 """The maximum number of cached pod counts. Each takes one number per node."""
 
 
-class SelectorIndex(Generic[T]):
+class SelectorIndex[T]:
     """Finds the selectors that match a label set, by indexing each under a label value that it requires."""
 
     def __init__(self) -> None:
@@ -102,7 +100,7 @@ class PodCounts:
     def __len__(self) -> int:
         return len(self._pods)
 
-    def fork(self) -> "PodCounts":
+    def fork(self) -> PodCounts:
         """Return a copy with the same pods and no cached counts."""
         twin = PodCounts(self._capacity)
         for pod, slot in self._pods.values():
@@ -193,7 +191,7 @@ def _carried_by(pod: PodInfo) -> Iterable[_ExistingTerm]:
             yield _ExistingTerm(kind, term)
 
 
-def query_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
+def query_of(term: PodTerm, namespaces_like: NamespaceFinder) -> tuple[frozenset[str] | None, Selector]:
     """Convert a pod affinity term to the (namespaces, label selector) pair that a ``PodQuery`` needs.
 
     ``namespaces_like`` resolves the term's namespace selector. A namespace set of None means all namespaces.

@@ -5,7 +5,7 @@ from collections.abc import Hashable, Mapping
 import numpy as np
 from numpy.typing import NDArray
 
-Numbers = NDArray[np.float64]
+type Numbers = NDArray[np.float64]
 
 DENSE_FROM = 32
 """The number of nodes with a non-zero sum from which a key's dense per-node array is cached once built."""
@@ -54,7 +54,7 @@ class SparseSums:
         self._capacity = capacity
         self._dense.clear()
 
-    def fork(self) -> "SparseSums":
+    def fork(self) -> SparseSums:
         twin = SparseSums(self._capacity)
         twin._sparse = {key: dict(sums) for key, sums in self._sparse.items()}
         return twin

@@ -119,7 +119,7 @@ class Columns:
         start = len(self._journal) - (self.revision - revision)
         return None if start < 0 else self._journal[start:]
 
-    def fork(self) -> "Columns":
+    def fork(self) -> Columns:
         """Return an independent copy, for simulations."""
         twin = Columns(self._node_fields)
         twin.capacity, twin.slot_of, twin.namespaces = self.capacity, dict(self.slot_of), deepcopy(self.namespaces)

@@ -7,7 +7,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -29,8 +29,6 @@ from sextant._systems.kubernetes.scheduler.preemption import Victims
 
 MAX_EXTENDER_PRIORITY = 10
 DEFAULT_TIMEOUT_SECONDS = 5.0
-
-T = TypeVar("T")
 
 
 class ExtenderError(SextantError):
@@ -123,7 +121,7 @@ class Extender:
             return {"Pod": pod, "Nodes": None, "NodeNames": list(nodes)}
         return {"Pod": pod, "Nodes": {"metadata": {}, "items": list(nodes.values())}, "NodeNames": None}
 
-    async def _post(self, verb: str, arguments: JSONObject, read: Callable[[Any], T]) -> T:
+    async def _post[T](self, verb: str, arguments: JSONObject, read: Callable[[Any], T]) -> T:
         failed = f"failed {verb} with extender at URL {self.name.rstrip('/')}/{verb}"
         self.unanswered_calls += 1
         try:

@@ -52,7 +52,7 @@ SPREAD_OWNERS = {
     "ReplicationController": REPLICATIONCONTROLLERS,
 }
 
-Follower = Callable[[JSONObject | None, JSONObject | None], None]
+type Follower = Callable[[JSONObject | None, JSONObject | None], None]
 """A callback with an object's old and new state; either may be None."""
 
 

@@ -1,6 +1,6 @@
 """Vectorized binary operators for native histograms."""
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -12,7 +12,7 @@ from sextant._systems.prometheus.promql.histograms.vectors import are_same, comb
 from sextant._systems.prometheus.promql.values.frames import Bools, Floats
 from sextant._systems.prometheus.promql.values.histogram_cells import Cells, has_histogram
 
-_Operand: TypeAlias = tuple[Floats, Cells | None]
+type _Operand = tuple[Floats, Cells | None]
 _OPERATIONS: Final[dict[str, np.ufunc]] = {"+": np.add, "-": np.subtract, "*": np.multiply, "/": np.divide}
 
 

@@ -40,7 +40,7 @@ class _Buckets:
     upper: Floats
 
     @classmethod
-    def of(cls, table: HistogramTable) -> "_Buckets":
+    def of(cls, table: HistogramTable) -> _Buckets:
         width, middle = table.numbers.shape[1], FIRST_BUCKET + len(table.positive)
         lower, upper = _bounds(table.schema, table.positive, table.negative)
         columns = [*range(width - 1, middle - 1, -1), ZERO_COUNT, *range(FIRST_BUCKET, middle)]

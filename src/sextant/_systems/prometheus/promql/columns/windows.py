@@ -30,7 +30,7 @@ class ColumnWindows:
     counts: Ints
 
     @classmethod
-    def of(cls, block: Block, moments: Ints, length: int, times: Ints) -> "ColumnWindows":
+    def of(cls, block: Block, moments: Ints, length: int, times: Ints) -> ColumnWindows:
         first = block.positions(moments - length)
         return cls(block, moments, length, times, first, block.positions(moments) - first)
 
@@ -54,19 +54,19 @@ class ColumnWindows:
         picked: NDArray[Any] = source.take(positions + _row_starts(source), mode="clip")
         return picked
 
-    def of_rows(self, rows: Ints) -> "ColumnWindows":
+    def of_rows(self, rows: Ints) -> ColumnWindows:
         """Return the windows of the series at the ascending indexes ``rows``."""
         if len(rows) == len(self.block.labels):
             return self
         first, counts = (self.first, self.counts) if len(self.first) == 1 else (self.first[rows], self.counts[rows])
         return ColumnWindows(rows_of(self.block, rows), self.moments, self.length, self.times, first, counts)
 
-    def between(self, first: Ints, end: Ints) -> "ColumnWindows":
+    def between(self, first: Ints, end: Ints) -> ColumnWindows:
         """Return windows at the same steps, with the samples from the indexes ``first`` up to ``end``."""
         first, counts = np.broadcast_arrays(first, np.maximum(end - first, 0))
         return ColumnWindows(self.block, self.moments, self.length, self.times, first, counts)
 
-    def only(self, wanted: Bools) -> "ColumnWindows":
+    def only(self, wanted: Bools) -> ColumnWindows:
         """Empty the windows that are not ``wanted``."""
         return self.between(self.first, self.first + self.counts * wanted)
 
@@ -103,7 +103,7 @@ def _row_starts(matrix: NDArray[Any]) -> Ints:
     return np.arange(0, matrix.size, matrix.shape[1])[:, np.newaxis]
 
 
-ColumnFunction = Callable[[ColumnWindows, tuple[Floats, ...]], tuple[Floats, Bools]]
+type ColumnFunction = Callable[[ColumnWindows, tuple[Floats, ...]], tuple[Floats, Bools]]
 """A vectorized range function. It returns a value per window and a mask of the valid ones."""
 
 

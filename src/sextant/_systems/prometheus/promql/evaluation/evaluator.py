@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import ClassVar, Final, TypeAlias, cast
+from typing import ClassVar, Final, cast
 
 import numpy as np
 
@@ -76,7 +76,7 @@ from sextant._systems.prometheus.promql.values.samples import Samples, from_fram
 from sextant._systems.prometheus.promql.values.source import Reader
 from sextant._systems.prometheus.promql.values.sparse import MIN_DIVIDED_STEPS, SparseFrame, Vector, compact
 
-Value: TypeAlias = Frame | SparseFrame | Floats
+type Value = Frame | SparseFrame | Floats
 """The value of an expression at all steps: a dense or sparse frame for an instant vector, or an array for a scalar."""
 KEEPS_NAME: Final = ("first_over_time", "last_over_time")
 COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
@@ -135,7 +135,7 @@ class Evaluator:
         self._reader.guard.expect(len(frame.labels) * self._grid.count)
         return frame.repeated(self._grid.count)
 
-    def _for_grid(self, grid: Grid) -> "Evaluator":
+    def _for_grid(self, grid: Grid) -> Evaluator:
         return Evaluator(grid, self._reader, self._notes, self._step_invariance)
 
     def _evaluate(self, expr: Expr) -> Value:
@@ -159,7 +159,7 @@ class Evaluator:
         raise AssertionError(f"{value_type(expr)} has no value at a step")
 
     def _evaluate_operator(
-        self, operands: Sequence[Expr], operator: "Callable[[Evaluator], DenseValue]", max_steps: int = 0
+        self, operands: Sequence[Expr], operator: Callable[[Evaluator], DenseValue], max_steps: int = 0
     ) -> Value:
         """Evaluate ``operands`` and then an operator, which gets their values from ``vector`` and ``scalar``."""
 
@@ -532,7 +532,7 @@ class Evaluator:
                 text = f'metric might not be a counter, name does not end in {suffixes}: "{name}"'
                 self._notes.info(text, span)
 
-    _CALLS: ClassVar[dict[str, "Callable[[Evaluator, Call], DenseValue]"]] = {
+    _CALLS: ClassVar[dict[str, Callable[[Evaluator, Call], DenseValue]]] = {
         "absent": _absent,
         "clamp": _clamp,
         "clamp_max": _clamp,

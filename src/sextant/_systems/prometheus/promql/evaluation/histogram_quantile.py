@@ -48,9 +48,9 @@ from sextant._systems.prometheus.promql.values.histogram_cells import as_columns
 from sextant._systems.prometheus.promql.values.label_cache import reusable
 
 BUCKET: Final = "le"
-_NativeFunction = Callable[[Histogram, int], Quantile]
+type _NativeFunction = Callable[[Histogram, int], Quantile]
 """A function that computes a quantile or fraction from a native histogram and its step index."""
-_TableFunction = Callable[[HistogramTable, Ints], tuple[Floats, Bools]]
+type _TableFunction = Callable[[HistogramTable, Ints], tuple[Floats, Bools]]
 """The same for many histograms and their step indexes. It also returns a mask of those that it has computed."""
 _RESULT_IS_NAN: Final = "input to histogram_quantile has NaN observations, result is NaN"
 _IS_SKEWED: Final = "input to histogram_quantile has NaN observations, result is skewed higher"

@@ -17,7 +17,7 @@ from sextant._systems.prometheus.promql.values.grouping import RESERVED
 
 IDENTIFYING: Final = ("instance", "job")
 _DEFAULT: Final = Matcher(NAME, MatchOp.EQUAL, "target_info")
-_Identity = tuple[str, ...]
+type _Identity = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class InfoSelector:
     labels: tuple[Matcher, ...]
 
     @classmethod
-    def of(cls, matchers: Iterable[Matcher] | None) -> "InfoSelector":
+    def of(cls, matchers: Iterable[Matcher] | None) -> InfoSelector:
         all_matchers = tuple(matchers or ())
         names = tuple(matcher for matcher in all_matchers if matcher.name == NAME)
         if not names:

@@ -16,7 +16,7 @@ from sextant._systems.prometheus.promql.evaluation.operators import greater, les
 from sextant._systems.prometheus.promql.histograms.quantiles import variance
 from sextant._systems.prometheus.promql.values.frames import Floats, Frame, is_full, map_histograms
 
-_Float1 = Callable[[Floats], Any]
+type _Float1 = Callable[[Floats], Any]
 ELEMENTWISE: Final[dict[str, _Float1]] = {
     "abs": np.abs,
     "acos": np.arccos,

@@ -5,7 +5,6 @@ with only the series that are present in it.
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
 
 import numpy as np
 
@@ -14,7 +13,7 @@ from sextant._systems.prometheus.promql.values.frames import Floats, Frame
 from sextant._systems.prometheus.promql.values.source import Guard
 from sextant._systems.prometheus.promql.values.sparse import SparseFrame
 
-DenseValue: TypeAlias = Frame | Floats
+type DenseValue = Frame | Floats
 
 
 def evaluate_in_intervals(

@@ -114,7 +114,7 @@ def _of_floats(op: str, left: Floats, right: Floats, present: Bools) -> Outcome:
     return Outcome(ARITHMETIC[op](left, right), present, None)
 
 
-def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
+def of_operands(op: str, left: Operand, right: Operand) -> Outcome:
     """Apply a binary operator to float or histogram samples, wherever both have a sample.
 
     Only the last annotation of each step is kept.
@@ -131,7 +131,7 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
     return Outcome(outcome.values, is_kept, histograms.spread(cells) if has_result.any() else None, notes, failed)
 
 
-def _of_pairs(op: str, left: "Operand", right: "Operand", steps: Ints) -> tuple[HistogramCells, Bools, dict[int, Note]]:
+def _of_pairs(op: str, left: Operand, right: Operand, steps: Ints) -> tuple[HistogramCells, Bools, dict[int, Note]]:
     """Do as ``of_samples`` does for two vectors. Return the results, the failures, and each step's last annotation."""
     lefts, rights = (None if side.histograms is None else as_columns(side.histograms) for side in (left, right))
     annotated: dict[Note, Bools] = {}
@@ -176,7 +176,7 @@ class Operand:
     def is_histogram(self) -> Bools:
         return np.zeros_like(self.present) if self.histograms is None else has_histogram(self.histograms)
 
-    def at(self, cells: Bools) -> "Operand":
+    def at(self, cells: Bools) -> Operand:
         """Return some cells as a vector."""
         histograms = None if self.histograms is None else self.histograms[cells]
         return Operand(np.broadcast_to(self.values, cells.shape)[cells], self.present[cells], histograms)

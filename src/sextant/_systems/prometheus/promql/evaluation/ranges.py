@@ -89,7 +89,7 @@ class Range:
             self.lookback if self.extension else 0
         ), self.lookback if self.extension == "smoothed" else 0
 
-    def at(self, steps: slice) -> "Range":
+    def at(self, steps: slice) -> Range:
         """Return the windows of some of the steps."""
         if steps.stop - steps.start == len(self.moments):
             return self

@@ -1,6 +1,6 @@
 """The histogram trim operators ``</`` and ``>/``, which remove the observations above or below a value."""
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -9,7 +9,7 @@ from sextant._shared.promlib.model.histogram import Histogram
 from sextant._systems.prometheus.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
 from sextant._systems.prometheus.promql.histograms.buckets import bound
 
-_Floats: TypeAlias = NDArray[np.float64]
+type _Floats = NDArray[np.float64]
 
 
 @np.errstate(all="ignore")

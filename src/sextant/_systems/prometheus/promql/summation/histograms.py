@@ -39,10 +39,10 @@ class _Batch:
     totals: HistogramTable
     rests: Floats
 
-    def take(self, rows: Ints) -> "_Batch":
+    def take(self, rows: Ints) -> _Batch:
         return _Batch(self.groups[rows], self.totals.take(rows), self.rests[rows])
 
-    def converted(self, schema: BucketSchema) -> Iterator["_Batch"]:
+    def converted(self, schema: BucketSchema) -> Iterator[_Batch]:
         """Yield the sums in a coarser layout. Some may need a wider zero bucket than that of ``schema``."""
         thresholds = zero_thresholds(self.totals, schema.zero_threshold)
         for threshold in np.unique(thresholds).tolist():

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from sextant._shared.foundation.formats.go.floats import format_float, format_general
 from sextant._shared.foundation.formats.go.quoting import quote
@@ -11,7 +11,7 @@ from sextant._shared.promlib.model.durations import format_duration
 from sextant._shared.promlib.model.labels import NAME, Matcher, MatchOp
 from sextant._systems.prometheus.promql.syntax.functions import Function, ValueType
 
-Span: TypeAlias = tuple[int, int]
+type Span = tuple[int, int]
 """A node's position range in the query: start, and exclusive end."""
 COMPARISONS: Final = frozenset(("==", "!=", "<=", "<", ">=", ">"))
 SET_OPERATORS: Final = frozenset(("and", "or", "unless"))
@@ -43,8 +43,8 @@ class DurationExpr:
     """A duration expression: a unary or binary operator, ``step()``, ``range()``, ``min_of`` or ``max_of``."""
 
     op: str
-    left: "DurationOperand | None"
-    right: "DurationOperand | None"
+    left: DurationOperand | None
+    right: DurationOperand | None
     span: Span
     is_wrapped: bool = False
 
@@ -60,8 +60,8 @@ class DurationExpr:
         return f"({text})" if self.is_wrapped else text
 
 
-DurationOperand: TypeAlias = NumberLiteral | DurationExpr
-Duration: TypeAlias = int | DurationExpr
+type DurationOperand = NumberLiteral | DurationExpr
+type Duration = int | DurationExpr
 """Milliseconds, or an expression that is resolved once the query's step and range are known."""
 
 
@@ -148,7 +148,7 @@ class MatrixSelector:
 class Subquery:
     """A subquery, ``expr[range:step]``. If ``step`` is None, the engine's default step is used."""
 
-    expr: "Expr"
+    expr: Expr
     range: Duration
     step: Duration | None
     span: Span
@@ -165,7 +165,7 @@ class Subquery:
 
 @dataclass(frozen=True, slots=True)
 class Paren:
-    expr: "Expr"
+    expr: Expr
     span: Span
 
     def __str__(self) -> str:
@@ -175,7 +175,7 @@ class Paren:
 @dataclass(frozen=True, slots=True)
 class Unary:
     op: str
-    expr: "Expr"
+    expr: Expr
     span: Span
 
     def __str__(self) -> str:
@@ -215,8 +215,8 @@ class Binary:
     """A binary operation. ``matching`` is set only if both sides are vectors."""
 
     op: str
-    left: "Expr"
-    right: "Expr"
+    left: Expr
+    right: Expr
     matching: VectorMatching | None
     is_bool: bool
     type: ValueType
@@ -234,7 +234,7 @@ class Binary:
 @dataclass(frozen=True, slots=True)
 class Call:
     function: Function
-    arguments: "tuple[Expr, ...]"
+    arguments: tuple[Expr, ...]
     span: Span
 
     def __str__(self) -> str:
@@ -244,8 +244,8 @@ class Call:
 @dataclass(frozen=True, slots=True)
 class Aggregation:
     op: str
-    expr: "Expr"
-    parameter: "Expr | None"
+    expr: Expr
+    parameter: Expr | None
     grouping: tuple[str, ...]
     is_without: bool
     span: Span
@@ -261,7 +261,7 @@ class Aggregation:
         return f"{self.head}({parameter}{self.expr})"
 
 
-Expr: TypeAlias = (
+Expr = (
     NumberLiteral
     | StringLiteral
     | VectorSelector
@@ -292,7 +292,7 @@ def value_type(expr: Expr) -> ValueType:
     return ValueType.VECTOR
 
 
-def children(expr: Expr) -> "tuple[Expr, ...]":
+def children(expr: Expr) -> tuple[Expr, ...]:
     match expr:
         case MatrixSelector(selector=selector):
             return (selector,)

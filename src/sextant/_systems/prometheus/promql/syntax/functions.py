@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Body: TypeAlias = Callable[[Any, Callable[[], None]], Any]
+type Body = Callable[[Any, Callable[[], None]], Any]
 """The implementation of a user-defined PromQL function.
 
 It takes a ``VectorInput`` or ``RangeInput``, and a callback that raises if the query must stop.

@@ -2,14 +2,12 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from sextant._systems.prometheus.promql.syntax import lexer
 from sextant._systems.prometheus.promql.syntax.ast import Span
 from sextant._systems.prometheus.promql.syntax.errors import ParseError
 from sextant._systems.prometheus.promql.syntax.lexer import Token
-
-T = TypeVar("T")
 
 
 class TokenReader:
@@ -61,7 +59,7 @@ class TokenReader:
         yield
         self._contexts.pop()
 
-    def whole(self, rule: Callable[[], T]) -> T:
+    def whole[T](self, rule: Callable[[], T]) -> T:
         """Apply a grammar rule that must consume all tokens.
 
         Raises:

@@ -26,7 +26,7 @@ class Monotonicity:
     largest_difference: float
     samples: int
 
-    def include(self, other: "Monotonicity") -> None:
+    def include(self, other: Monotonicity) -> None:
         self.first_time = min(self.first_time, other.first_time)
         self.last_time = max(self.last_time, other.last_time)
         self.lowest_bucket = min(self.lowest_bucket, other.lowest_bucket)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,10 +20,10 @@ from sextant._systems.prometheus.promql.values.histogram_cells import (
 )
 from sextant._systems.prometheus.promql.values.label_cache import per_series, reusable
 
-Floats: TypeAlias = NDArray[np.float64]
-Bools: TypeAlias = NDArray[np.bool_]
-Ints: TypeAlias = NDArray[np.int64]
-Objects: TypeAlias = NDArray[Any]
+type Floats = NDArray[np.float64]
+type Bools = NDArray[np.bool_]
+type Ints = NDArray[np.int64]
+type Objects = NDArray[Any]
 
 SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
 SHARED_MASK_CELLS: Final = 1 << 16
@@ -60,7 +60,7 @@ class Grid:
     count: int
 
     @classmethod
-    def between(cls, start: int, end: int, step: int) -> "Grid":
+    def between(cls, start: int, end: int, step: int) -> Grid:
         return cls(start, step, 0 if end < start else (end - start) // step + 1)
 
     @property
@@ -107,7 +107,7 @@ class Frame:
         used: Bools = np.logical_or.reduce(self.present, axis=1)
         return used
 
-    def rows(self, chosen: Ints | Bools) -> "Frame":
+    def rows(self, chosen: Ints | Bools) -> Frame:
         indexes = chosen.nonzero()[0] if chosen.dtype.kind == "b" else chosen
         if not len(indexes) and self.histograms is None:
             return empty_frame(self.values.shape[1])
@@ -120,20 +120,20 @@ class Frame:
             None if self.drops_name is None else self.drops_name[indexes],
         )
 
-    def without_empty_rows(self) -> "Frame":
+    def without_empty_rows(self) -> Frame:
         """Return the frame without series that have no sample."""
         if not self.labels or (self.present.size and is_full(self.present)):
             return self
         used = self.is_used
         return self if is_full(used) else self.rows(used)
 
-    def repeated(self, count: int) -> "Frame":
+    def repeated(self, count: int) -> Frame:
         """Repeat a result that was evaluated at a single step for ``count`` steps."""
         histograms = None if self.histograms is None else self.histograms[:, np.zeros(count, np.intp)]
         values, present = np.repeat(self.values, count, axis=1), np.repeat(self.present, count, axis=1)
         return Frame(self.labels, values, present, histograms, self.drops_name)
 
-    def floats_only(self) -> "Frame":
+    def floats_only(self) -> Frame:
         if self.histograms is None:
             return self
         return Frame(self.labels, self.values, self.present & ~self.is_histogram, None, self.drops_name)

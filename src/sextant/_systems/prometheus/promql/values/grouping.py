@@ -2,7 +2,7 @@
 
 from collections.abc import Hashable, Iterable, Sequence
 from functools import cached_property
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,7 +12,7 @@ from sextant._systems.prometheus.model.label_sets import filtered
 from sextant._systems.prometheus.model.sorting import label_order
 from sextant._systems.prometheus.promql.values.label_cache import per_series, reusable
 
-_Ints: TypeAlias = NDArray[np.int64]
+type _Ints = NDArray[np.int64]
 
 RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
 """The name, type and unit labels, which are dropped by operations that drop the metric name."""
@@ -35,7 +35,7 @@ class Groups:
         self._is_sorted = not np.count_nonzero(self.order[1:] < self.order[:-1])
 
     @classmethod
-    def of(cls, keys: Iterable[Hashable]) -> "Groups":
+    def of(cls, keys: Iterable[Hashable]) -> Groups:
         """Group series with equal keys. Groups are numbered in the order of their first series."""
         numbers: dict[Hashable, int] = {}
         return cls(numbered(keys, numbers), len(numbers))

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from sextant._systems.prometheus.model.histogram_cells import HistogramCells
 from sextant._systems.prometheus.model.histogram_table import HistogramTable
 
-Cells: TypeAlias = NDArray[Any] | HistogramCells
+type Cells = NDArray[Any] | HistogramCells
 """An array of histograms: columnar, or of ``Histogram`` objects and None."""
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 from weakref import WeakValueDictionary
 
 MAX_BYTES: Final = 64 << 20
@@ -29,8 +29,6 @@ _CALL_BYTES: Final = 1024
 _ROW_BYTES: Final = 24
 _LABEL_SET_BYTES: Final = 128
 _MIN_SHARED_ROWS: Final = 64
-_T = TypeVar("_T")
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 @dataclass(slots=True, weakref_slot=True)
@@ -73,7 +71,7 @@ class LabelCache:
         self.size = 0
         """The estimated memory in bytes, without the label sets that came from the storage."""
 
-    def run(self, query: Hashable, evaluate: Callable[[], _T], share: float = INSTANT_SHARE) -> _T:
+    def run[T](self, query: Hashable, evaluate: Callable[[], T], share: float = INSTANT_SHARE) -> T:
         """Call ``evaluate`` with the label work of the last successful run for ``query`` at its disposal."""
         previous = self._memos.get(query)
         calls, held = (previous.calls, previous.size) if previous else ({}, 0)
@@ -107,7 +105,7 @@ def stop_caching() -> None:
     _current.set(None)
 
 
-def reusable(function: _Function) -> _Function:
+def reusable[Function: Callable[..., Any]](function: Function) -> Function:
     """Memoize a pure function of lists with an item per series. Its arguments are positional and compared by ``==``."""
 
     def compute(arguments: tuple[Any, ...], _previous: _Call | None) -> _Call:
@@ -117,7 +115,7 @@ def reusable(function: _Function) -> _Function:
     return _memoized(function, compute)
 
 
-def per_series(function: _Function) -> _Function:
+def per_series[Function: Callable[..., Any]](function: Function) -> Function:
     """Memoize a pure function that maps each series on its own to a label set, so that only new series are computed.
 
     Its arguments are one or more parallel lists of label sets, and then parameters that are not lists.
@@ -152,7 +150,9 @@ def _outline(arguments: tuple[Any, ...]) -> Hashable:
     return *ends, *(parameter for parameter in arguments if isinstance(parameter, str | frozenset))
 
 
-def _memoized(function: _Function, compute: Callable[[tuple[Any, ...], _Call | None], _Call]) -> _Function:
+def _memoized[Function: Callable[..., Any]](
+    function: Function, compute: Callable[[tuple[Any, ...], _Call | None], _Call]
+) -> Function:
     def shared_or_computed(memo: _Memo, arguments: tuple[Any, ...], previous: _Call | None) -> _Call:
         if not isinstance(arguments[0], list) or len(arguments[0]) < _MIN_SHARED_ROWS:
             return compute(arguments, previous)
@@ -180,4 +180,4 @@ def _memoized(function: _Function, compute: Callable[[tuple[Any, ...], _Call | N
             calls.append(call)
         return call.result
 
-    return cast("_Function", memoized)
+    return cast("Function", memoized)

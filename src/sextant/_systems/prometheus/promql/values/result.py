@@ -32,7 +32,7 @@ class ResultHistograms(Mapping[int, Mapping[int, Histogram]]):
         """The part of ``columns`` and ``cells`` that each series has."""
 
     @classmethod
-    def of(cls, histograms: Mapping[int, Mapping[int, Histogram]]) -> "ResultHistograms":
+    def of(cls, histograms: Mapping[int, Mapping[int, Histogram]]) -> ResultHistograms:
         if isinstance(histograms, cls):
             return histograms
         places = sorted((row, column) for row, own in histograms.items() for column in own)

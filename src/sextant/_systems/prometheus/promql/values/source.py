@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 
@@ -30,7 +30,7 @@ _BYTES_PER_SAMPLE: Final = 64
 """What computing one sample may take, with temporary arrays. Subqueries were measured at 18 to 65."""
 _DURING: Final = "expression evaluation"
 
-Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
+type Selected = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
 """A selector's series: one matrix, as ``ColumnarResult.matrix`` or ``latest`` gives, or groups to be read."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -28,7 +28,7 @@ class Runs(NamedTuple):
     firsts: Ints
     ends: Ints
 
-    def take(self, chosen: Ints) -> "Runs":
+    def take(self, chosen: Ints) -> Runs:
         return Runs(self.rows[chosen], self.firsts[chosen], self.ends[chosen])
 
 
@@ -49,7 +49,7 @@ class SparseFrame:
     drops_name: Bools
 
     @classmethod
-    def of(cls, frame: Frame, first_step: int = 0, count: int | None = None) -> "SparseFrame":
+    def of(cls, frame: Frame, first_step: int = 0, count: int | None = None) -> SparseFrame:
         """Convert a frame whose first column is the step ``first_step`` of ``count`` steps."""
         frame = frame.without_empty_rows()
         height, width = frame.present.shape
@@ -64,7 +64,7 @@ class SparseFrame:
     @classmethod
     def of_samples(
         cls, labels: list[Labels], count: int, counts: Ints, columns: Ints, values: Floats, histograms: Cells | None
-    ) -> "SparseFrame":
+    ) -> SparseFrame:
         """Build a frame of ``count`` steps from ``counts`` samples for each series, with the step of each sample."""
         rows = np.arange(len(labels)).repeat(counts)
         offsets = run_starts(rows * (len(columns) + count) + columns - np.arange(len(columns)))
@@ -101,7 +101,7 @@ class SparseFrame:
         histograms = None if self.histograms is None else scattered_cells(self.histograms[samples], places, shape)
         return Frame([self.labels[row] for row in rows.tolist()], values, present, histograms, self.drops_name[rows])
 
-    def relabeled(self, labels: list[Labels], drops_name: Bools, *, in_order: bool = False) -> "SparseFrame":
+    def relabeled(self, labels: list[Labels], drops_name: Bools, *, in_order: bool = False) -> SparseFrame:
         """Give the series new labels, and merge those that become equal. ``in_order`` sorts the result by labels.
 
         Raises:
@@ -125,7 +125,7 @@ class SparseFrame:
         return SparseFrame(distinct, self.count, runs, _offsets(runs), self.values[samples], histograms, drops)
 
 
-Vector: TypeAlias = Frame | SparseFrame
+type Vector = Frame | SparseFrame
 """An instant vector at all steps of a query."""
 
 

@@ -32,7 +32,7 @@ from sextant._systems.prometheus.promql.windows.window import Sample, Window, is
 FEW_SAMPLES: Final = 512
 """The longest window whose variance follows Prometheus' recurrence, which cannot be vectorized along time."""
 
-Point = tuple[int, int, Sample]
+type Point = tuple[int, int, Sample]
 """A sample as timestamp, start timestamp and value."""
 
 

@@ -1,7 +1,6 @@
 """The samples of one series within one range window."""
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from sextant._shared.promlib.model.histogram import Histogram
 from sextant._systems.prometheus.promql.histograms.arithmetic import (
@@ -17,7 +16,7 @@ from sextant._systems.prometheus.promql.values.annotations import (
     reconciled_bounds,
 )
 
-Sample: TypeAlias = float | Histogram
+type Sample = float | Histogram
 
 
 @dataclass(slots=True)

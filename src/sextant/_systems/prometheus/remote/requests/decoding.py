@@ -30,7 +30,7 @@ class ReceivedBatch(NamedTuple):
     """At least the first ``MAX_PROBLEMS`` of ``problem_count``."""
     problem_count: int
 
-    def with_faults(self, faults: Sequence[tuple[int, str]]) -> "ReceivedBatch":
+    def with_faults(self, faults: Sequence[tuple[int, str]]) -> ReceivedBatch:
         """Add a problem for each pair of a sample's index and a reason."""
         keys, labels_of = self.samples.keys, self.samples.labels_of
         added = [f"{reason} for series {shown(labels_of(keys[place]))}" for place, reason in faults[:MAX_PROBLEMS]]

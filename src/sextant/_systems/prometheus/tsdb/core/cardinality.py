@@ -10,7 +10,7 @@ from sextant._shared.promlib.model.labels import NAME
 from sextant._systems.prometheus.tsdb.core.postings import ShapeView
 from sextant._systems.prometheus.tsdb.core.symbols import SymbolTable
 
-Counts = Sequence[tuple[str, int]]
+type Counts = Sequence[tuple[str, int]]
 """Names with counts, in descending order."""
 
 

@@ -1,7 +1,6 @@
 """Assembles fragments of native histogram series, in any order and of any bucket schemas, into ragged groups."""
 
 from collections.abc import Iterator
-from typing import TypeAlias
 
 import numpy as np
 
@@ -20,7 +19,7 @@ from sextant._systems.prometheus.model.samples import STALE, is_stale
 from sextant._systems.prometheus.tsdb.core.ragged import Numbers, Ragged
 from sextant._systems.prometheus.tsdb.core.series_set import HistogramFragment, Times
 
-Fragments: TypeAlias = dict[int, list[HistogramFragment]]
+type Fragments = dict[int, list[HistogramFragment]]
 """The native histograms of series, by series ID."""
 
 

@@ -49,7 +49,7 @@ class MergedSeriesSet:
         self._merge([(source, _select_any(source, matcher_sets)) for source in sources])
 
     @classmethod
-    def of(cls, selected: Sequence[tuple[Source, Refs]]) -> "MergedSeriesSet":
+    def of(cls, selected: Sequence[tuple[Source, Refs]]) -> MergedSeriesSet:
         """Merge series that are already selected."""
         merged = cls(())
         merged._merge(selected)

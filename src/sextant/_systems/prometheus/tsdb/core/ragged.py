@@ -1,7 +1,7 @@
 """Assembles fragments of series, from many column blocks and sample buffers, into ragged arrays."""
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,7 +11,7 @@ from sextant._systems.prometheus.model.histogram_cells import HistogramRows
 from sextant._systems.prometheus.model.samples import is_absent
 from sextant._systems.prometheus.tsdb.core.series_set import Segments, Times, Values
 
-Numbers: TypeAlias = NDArray[np.intp]
+type Numbers = NDArray[np.intp]
 
 
 class Ragged(NamedTuple):
@@ -26,7 +26,7 @@ class Ragged(NamedTuple):
     values: Values
     table: HistogramRows | None = None
 
-    def without(self, numbers: Sequence[int]) -> "Ragged":
+    def without(self, numbers: Sequence[int]) -> Ragged:
         is_kept = np.isin(self.numbers, numbers, invert=True)
         samples = is_kept.repeat(self.counts)
         return Ragged(self.numbers[is_kept], self.counts[is_kept], self.times[samples], self.values[samples])

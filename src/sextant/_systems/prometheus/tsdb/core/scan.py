@@ -59,7 +59,7 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         selection = self._selection = self._selection or self._select()
         return list(map(self._of_part, selection.parts))
 
-    def _of_part(self, part: Selection) -> "SelectedSeries":
+    def _of_part(self, part: Selection) -> SelectedSeries:
         return SelectedSeries(lambda: part, self._start, self._end)
 
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:

@@ -13,13 +13,13 @@ from sextant._systems.prometheus.tsdb.core.cache import GenerationalCache
 from sextant._systems.prometheus.tsdb.core.shapes import Ids, Refs
 from sextant._systems.prometheus.tsdb.core.symbols import SymbolTable
 
-Times = NDArray[np.int64]
-Values = NDArray[np.float64]
-Histograms = Mapping[int, Mapping[int, Histogram]]
+type Times = NDArray[np.int64]
+type Values = NDArray[np.float64]
+type Histograms = Mapping[int, Mapping[int, Histogram]]
 """Native histograms by series index, then by timestamp index."""
-SeriesSlice = tuple[int, memoryview, memoryview | bytes]
+type SeriesSlice = tuple[int, memoryview, memoryview | bytes]
 """A series' ID, some of its ascending timestamps, at least one, and the memory of their floats."""
-PageCache = GenerationalCache[Any]
+type PageCache = GenerationalCache[Any]
 """Decoded pages of blocks, weighed in bytes."""
 
 
@@ -98,7 +98,7 @@ class Segments(NamedTuple):
     values: Values
 
     @classmethod
-    def of_matrices(cls, series_ids: NDArray[np.intp], times: list[Times], values: list[Values]) -> "Segments":
+    def of_matrices(cls, series_ids: NDArray[np.intp], times: list[Times], values: list[Values]) -> Segments:
         """Join matrices with their own timestamps. Together they have a row for each of ``series_ids``."""
         heights, widths = np.array(list(map(len, values))), np.array(list(map(len, times)))
         counts, time_firsts = widths.repeat(heights), (widths.cumsum() - widths).repeat(heights)

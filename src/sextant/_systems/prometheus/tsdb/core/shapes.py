@@ -4,16 +4,15 @@ There is no object per series: each takes 4 bytes per label plus about 20, and a
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant._shared.promlib.model.labels import Labels
 
-Ids = NDArray[np.uint32]
-Refs = NDArray[np.int32]
-T = TypeVar("T", bound=np.generic)
+type Ids = NDArray[np.uint32]
+type Refs = NDArray[np.int32]
 
 _EMPTY: Final = -1
 _ROWS_AT_ONCE: Final = 1024
@@ -144,7 +143,7 @@ class Shape:
         return mix((rows.astype(np.uint64) * self._factors).sum(axis=1, dtype=np.uint64))
 
 
-def grown(array: NDArray[T], size: int) -> NDArray[T]:
+def grown[T: np.generic](array: NDArray[T], size: int) -> NDArray[T]:
     """Return a longer copy of an array, padded with zeros."""
     longer = np.zeros((size, *array.shape[1:]), array.dtype)
     longer[: len(array)] = array

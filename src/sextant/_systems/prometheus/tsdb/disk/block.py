@@ -109,7 +109,7 @@ class BlockPiece:
 
     members: NDArray[np.intp]
     times: Times
-    block: "Block"
+    block: Block
     rows: int
     """The number of timestamps in the column block."""
     columns: NDArray[np.intp]

@@ -12,7 +12,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-Latents = NDArray[np.uint64]
+type Latents = NDArray[np.uint64]
 """Latents of 32 bits are held in 64 too. Their arithmetic wraps alike, so they are cut once, at the end."""
 
 _MAGIC: Final = int.from_bytes(b"pco!", "little")

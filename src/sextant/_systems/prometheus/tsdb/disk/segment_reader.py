@@ -31,7 +31,7 @@ class DecodedColumns(NamedTuple):
     @classmethod
     def of(
         cls, decoded: DecodedPages, column_blocks: NDArray[np.void], pages: NDArray[np.void], columns: NDArray[np.intp]
-    ) -> "DecodedColumns":
+    ) -> DecodedColumns:
         """Decode ascending ``columns``. ``column_blocks`` and ``pages`` have the directory entries for each."""
         _, firsts, column_block_of = np.unique(column_blocks["offset"], return_index=True, return_inverse=True)
         times = [decoded.times(*entry) for entry in column_blocks[firsts][["offset", "size", "rows"]].tolist()]

@@ -105,7 +105,7 @@ class HeadIndex:
                 self._labels[ref] = series[index]
         return refs, addition
 
-    def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
+    def adopt(self, other: HeadIndex, refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
         """Find or create the series that have the references ``refs`` in the index ``other``.
 
         ``series`` holds their labels. Return their references in this index, and a record of those added, or None if

@@ -12,7 +12,7 @@ from sextant._systems.prometheus.tsdb.core.merge import fingerprints_of
 from sextant._systems.prometheus.tsdb.core.series_set import Piece, Source
 from sextant._systems.prometheus.tsdb.core.shapes import Refs
 
-Last = tuple[int, float, Histogram | None]
+type Last = tuple[int, float, Histogram | None]
 """A series' last sample: its timestamp, its float value, and its native histogram if it has one."""
 
 

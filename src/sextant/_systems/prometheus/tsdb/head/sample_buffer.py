@@ -42,7 +42,7 @@ class Run:
     times: Times
     values: Values
 
-    def of(self, wanted: Refs, start: int, end: int) -> "Run":
+    def of(self, wanted: Refs, start: int, end: int) -> Run:
         """Return the samples of the sorted series ``wanted`` within the time range."""
         if len(wanted) * 8 < len(self.refs):
             firsts = np.searchsorted(self.refs, wanted)
@@ -118,7 +118,7 @@ class _BufferedHistograms(Mapping[tuple[int, int], Histogram]):
         self.by_series = by_series
 
     @classmethod
-    def of(cls, histograms: Mapping[tuple[int, int], Histogram]) -> "_BufferedHistograms":
+    def of(cls, histograms: Mapping[tuple[int, int], Histogram]) -> _BufferedHistograms:
         if isinstance(histograms, _BufferedHistograms):
             return histograms
         by_series: dict[int, dict[int, bytes]] = {}

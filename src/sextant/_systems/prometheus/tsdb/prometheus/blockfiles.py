@@ -21,8 +21,8 @@ TOMBSTONES_MAGIC: Final = 0x0130BA30
 PART_CHUNKS: Final = 4_000
 """How many chunks, of 120 samples usually, are read at a time."""
 
-Report = Callable[[Corruption], None]
-Chunk = tuple[int, int, memoryview]
+type Report = Callable[[Corruption], None]
+type Chunk = tuple[int, int, memoryview]
 """A chunk as series reference, encoding and data."""
 
 

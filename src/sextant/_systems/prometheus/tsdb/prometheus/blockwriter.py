@@ -26,7 +26,7 @@ CHUNK_SAMPLES: Final = 120
 FILE_BYTES: Final = 512 << 20
 PART_SERIES: Final = 4096
 
-Chunk = tuple[int, int, int, Encoding, bytes]
+type Chunk = tuple[int, int, int, Encoding, bytes]
 """A chunk as series index, first and last timestamp, encoding and data."""
 
 

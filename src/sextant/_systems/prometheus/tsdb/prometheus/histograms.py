@@ -12,7 +12,7 @@ from sextant._systems.prometheus.model.samples import STALE
 from sextant._systems.prometheus.tsdb.packed.chunk_decoder import decode_chunk
 from sextant._systems.prometheus.tsdb.packed.chunk_samples import chunk_edges, encode_chunk
 
-Sample = tuple[int, Histogram | float]
+type Sample = tuple[int, Histogram | float]
 """A sample of a histogram chunk: a timestamp, and a histogram or the stale marker."""
 
 

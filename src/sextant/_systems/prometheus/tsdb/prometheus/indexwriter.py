@@ -15,7 +15,7 @@ from sextant._systems.prometheus.tsdb.prometheus.indexfile import MAGIC, ChunkMe
 
 _ALIGNMENT: Final = 16
 
-Series = tuple[Labels, Sequence[ChunkMeta]]
+type Series = tuple[Labels, Sequence[ChunkMeta]]
 
 
 def write_index(path: Path, series: Sequence[Series]) -> None:

@@ -5,8 +5,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-Numbers = NDArray[np.uint64]
-Int64Array = NDArray[np.int64]
+type Numbers = NDArray[np.uint64]
+type Int64Array = NDArray[np.int64]
 
 PADDING: Final = 16
 """Bytes that must follow the last stream."""

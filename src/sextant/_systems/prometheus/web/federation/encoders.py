@@ -33,7 +33,7 @@ from sextant._shared.wire.protobuf.writer import (
 )
 from sextant._systems.prometheus.model.label_keys import sort_key
 
-_Pair = tuple[str, ...]
+type _Pair = tuple[str, ...]
 _LEGACY: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _CUSTOM_BUCKETS: Final = -53
 _GAUGE_HINT: Final = 3

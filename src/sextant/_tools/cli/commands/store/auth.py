@@ -15,7 +15,7 @@ from sextant._tools.cli.commands.store.keys import key_range
 from sextant._tools.cli.commands.store.printers import Line
 from sextant._tools.cli.commands.store.settings import Group, Settings
 
-Change = Callable[[Client], Coroutine[Any, Any, None]]
+type Change = Callable[[Client], Coroutine[Any, Any, None]]
 
 
 def carry_out(settings: Settings, change: Change, line: str) -> int:

@@ -19,7 +19,7 @@ from sextant._tools.cli.commands.store.quoting import quote
 from sextant._tools.cli.commands.store.settings import Command, Group, Settings, remember
 
 _CLOCK = SystemClock()
-Question = Callable[[Client], Coroutine[Any, Any, object]]
+type Question = Callable[[Client], Coroutine[Any, Any, object]]
 
 
 class EndpointResult(NamedTuple):

@@ -16,7 +16,7 @@ from sextant._tools.cli.commands.store.errors import BAD_FEATURE, CommandError
 from sextant._tools.cli.commands.store.quoting import quote
 
 FORMS = ("simple", "json", "fields", "table", "protobuf")
-Line = str | bytes
+type Line = str | bytes
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from sextant._systems.etcd.etcd_client import EtcdOptions
     from sextant._tools.cli.commands.store.client import Client
 
-Work = Callable[["Client"], Coroutine[Any, Any, int | None]]
+type Work = Callable[["Client"], Coroutine[Any, Any, int | None]]
 
 
 @dataclass(slots=True)
@@ -57,7 +57,7 @@ class Settings:
     def targets(self) -> list[str]:
         return [part.strip() for part in self.endpoints.split(",") if part.strip()]
 
-    def options(self) -> "EtcdOptions":
+    def options(self) -> EtcdOptions:
         """Return the connection options, prompting once for the password if a user is given without one."""
         from sextant._systems.etcd.etcd_client import Credentials, EtcdOptions
 
@@ -74,7 +74,7 @@ class Settings:
             credentials=Credentials(self.user, self.password or "") if self.user else None,
         )
 
-    def _tls(self) -> "ClientTLS | None":
+    def _tls(self) -> ClientTLS | None:
         from sextant._shared.wire.tls import ClientTLS
 
         is_wanted = self.cacert or self.cert or self.insecure_skip_tls_verify or not self.insecure_transport
@@ -84,7 +84,7 @@ class Settings:
             ca_file=self.cacert, cert_file=self.cert, key_file=self.key, insecure=self.insecure_skip_tls_verify
         )
 
-    def client(self, *targets: str, options: "EtcdOptions | None" = None) -> "Client":
+    def client(self, *targets: str, options: EtcdOptions | None = None) -> Client:
         from sextant._tools.cli.commands.store.client import Client
 
         try:
@@ -105,7 +105,7 @@ class Settings:
 
         return run_loop(connected())
 
-    def show(self, client: "Client", simple: Iterable[str | bytes], **given: Any) -> None:
+    def show(self, client: Client, simple: Iterable[str | bytes], **given: Any) -> None:
         """Print the etcd client's last response in the selected format.
 
         ``simple`` holds the lines for the ``simple`` format.

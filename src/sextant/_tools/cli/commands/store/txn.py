@@ -5,7 +5,7 @@ import re
 import sys
 from collections.abc import Callable, Iterator
 from itertools import zip_longest
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 import click
 
@@ -28,8 +28,6 @@ from sextant._tools.cli.commands.store.keys import (
 from sextant._tools.cli.commands.store.printers import Line, Output
 from sextant._tools.cli.commands.store.quoting import unquote, words_of
 from sextant._tools.cli.commands.store.settings import Command, Settings
-
-T = TypeVar("T")
 
 _TARGETS = {
     "ver": CompareTarget.VERSION,
@@ -72,7 +70,7 @@ def txn(settings: Settings, interactive: bool) -> int:
       printf 'version("a") = "0"\\n\\nput a new\\n\\nget a\\n\\n' | sextant store txn
     """
 
-    def part(title: str, parse: Callable[[str], T]) -> tuple[T, ...]:
+    def part[T](title: str, parse: Callable[[str], T]) -> tuple[T, ...]:
         if interactive:
             click.echo(title)
         return tuple(parse(line) for line in typed_lines())

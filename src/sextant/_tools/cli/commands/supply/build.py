@@ -57,7 +57,7 @@ def _secrets(_context: click.Context, _option: click.Parameter, words: tuple[str
     return values
 
 
-def _parse_dockerfile(path: Path, build_args: dict[str, str], target: str, contexts: dict[str, str]) -> "Dockerfile":
+def _parse_dockerfile(path: Path, build_args: dict[str, str], target: str, contexts: dict[str, str]) -> Dockerfile:
     from sextant._shared.images.building.dockerfile import Dockerfile
 
     images = {name: place.removeprefix(_IMAGE) for name, place in contexts.items() if place.startswith(_IMAGE)}
@@ -116,7 +116,7 @@ def _words(_context: click.Context, _option: click.Parameter, text: str) -> tupl
 @data_dir_option
 @with_access
 async def build(
-    tag: str, is_loaded: bool, is_pushed: bool, output: Path | None, data_dir: Path, access: "Access", **source: Any
+    tag: str, is_loaded: bool, is_pushed: bool, output: Path | None, data_dir: Path, access: Access, **source: Any
 ) -> None:
     """Build an image from a Dockerfile, an image.yaml or a pyproject.toml; prints NAME@DIGEST.
 
@@ -153,7 +153,7 @@ async def build(
     click.echo(name.with_digest(built.top.digest))
 
 
-async def _pull_base_images(layout: Layout, access: "Access", source: dict[str, Any]) -> None:
+async def _pull_base_images(layout: Layout, access: Access, source: dict[str, Any]) -> None:
     """Put the images that a Dockerfile needs into the build cache. ``source`` holds the options of the build."""
     from sextant._cluster.images import open_build_cache
     from sextant._shared.images.building.recipe import dockerfile_of
@@ -176,7 +176,7 @@ def _parse_ssh(entries: tuple[str, ...]) -> dict[str, str]:
 @asynccontextmanager
 async def _built(
     layout: Layout,
-    access: "Access",
+    access: Access,
     recipe: Path,
     file: Path | None,
     build_args: dict[str, str],
@@ -189,7 +189,7 @@ async def _built(
     secrets: dict[str, bytes] | None = None,
     ssh: tuple[str, ...] = (),
     network: str = "default",
-) -> AsyncIterator["LocalImage"]:
+) -> AsyncIterator[LocalImage]:
     """Build the image that the options of ``sextant image build`` describe, and yield it.
 
     Its blobs are valid until the context exits.
@@ -249,7 +249,7 @@ async def _built(
     "--artifact-type", metavar="TYPE", help="SOURCE is a single file of this media type, such as application/wasm."
 )
 @with_access
-async def push(source: Path, name: str, artifact_type: str | None, access: "Access") -> None:
+async def push(source: Path, name: str, artifact_type: str | None, access: Access) -> None:
     """Push an OCI layout, an OCI or docker-save archive, or a single file; prints NAME@DIGEST.
 
     \b
@@ -294,7 +294,7 @@ def _say_pushed(name: str, digest: str) -> None:
     help="Who supplies it; by default the image's name up to its last slash, or the directory's or archive's name.",
 )
 @with_access
-async def sbom(source: str, form: str, access: "Access", supplier: str = "") -> None:
+async def sbom(source: str, form: str, access: Access, supplier: str = "") -> None:
     """Print the bill of materials of a directory, an image archive, or an image in a registry.
 
     \b

@@ -158,7 +158,7 @@ def init(connection: Connection, install: bool, **options: Any) -> int:
         raise click.UsageError("tokens and --refresh-bases need a cluster: leave --no-install out")
     connection = _add_saved_flags(connection, options)
 
-    async def with_cluster(opened: "Session") -> int:
+    async def with_cluster(opened: Session) -> int:
         await initialize(Options(**options), opened.namespace, opened.client, show)
         return exit_codes.OK
 
@@ -268,7 +268,7 @@ def start(name: str, revision: str, connection: Connection) -> int:
     from sextant._tools.cli.kubectl import session
     from sextant._tools.dev.delivery.starting import start_run
 
-    async def create(opened: "Session") -> int:
+    async def create(opened: Session) -> int:
         show(f"pipelinerun/{await start_run(opened.client, opened.namespace, name, revision)}")
         return exit_codes.OK
 
@@ -298,7 +298,7 @@ def logs(run: str, connection: Connection, last: bool = False) -> int:
     if (resource := kinds.get(kind.lower().partition(".")[0].removesuffix("s"))) is None:
         raise click.UsageError(f"{kind!r} is neither pipelinerun nor taskrun")
 
-    async def follow(opened: "Session") -> int:
+    async def follow(opened: Session) -> int:
         follower = LogFollower(opened.client, opened.namespace, click.echo)
         ended = await follower.follow(resource, name or await follower.newest(resource))
         show("{reason}: {message}".format_map(condition_of(ended)), err=True)

@@ -75,7 +75,7 @@ def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
 
 
 @contextmanager
-def scratch_content() -> Iterator["ContentStore"]:
+def scratch_content() -> Iterator[ContentStore]:
     from sextant._shared.images.content import ContentStore
 
     with tempfile.TemporaryDirectory(prefix="sextant-image-") as directory:

@@ -57,7 +57,7 @@ def generate_key_pair(prefix: str) -> None:
 @_key_option
 @_form_option
 @with_access
-async def sign(name: str, key: Path, form: "Form", access: "Access") -> None:
+async def sign(name: str, key: Path, form: Form, access: Access) -> None:
     """Sign an image in its registry; prints NAME@DIGEST. No transparency log is told.
 
     \b
@@ -83,7 +83,7 @@ async def sign(name: str, key: Path, form: "Form", access: "Access") -> None:
 @_form_option
 @with_access
 async def attest(
-    name: str, key: Path, predicate: Path, kind: str, form: "Form", access: "Access", allow_empty: bool = False
+    name: str, key: Path, predicate: Path, kind: str, form: Form, access: Access, allow_empty: bool = False
 ) -> None:
     """Store a signed in-toto statement beside an image; prints NAME@DIGEST.
 
@@ -139,7 +139,7 @@ async def attest(
     help="Print NAME@DIGEST, or the verified statements.",
 )
 @with_access
-async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Access", **demands: Any) -> None:
+async def verify(name: str, policy: tuple[Path, ...], output: str, access: Access, **demands: Any) -> None:
     """Verify an image by a key, an identity or a policy. No Sigstore service is asked.
 
     \b
@@ -177,7 +177,7 @@ def policy_crd() -> None:
     click.echo(yamlio.dump_all(manifests()), nl=False)
 
 
-def _policy_of(demands: dict[str, Any]) -> "Policy":
+def _policy_of(demands: dict[str, Any]) -> Policy:
     from sextant._shared.foundation.formats.encodings import read_text
     from sextant._shared.images.policy.model import Attestation, Authority, Identity, Key, Keyless, Policy
     from sextant._shared.images.signing.keys import load_public_keys
@@ -202,7 +202,7 @@ def _policy_of(demands: dict[str, Any]) -> "Policy":
         raise click.UsageError(str(problem)) from problem
 
 
-def _private_key(file: Path) -> "PrivateKey":
+def _private_key(file: Path) -> PrivateKey:
     from sextant._shared.images.signing.keys import load_private_key
 
     pem = file.read_bytes()

@@ -37,6 +37,6 @@ def custom_columns(spec: str, *, headers: bool = True) -> Callable[[JSONObject],
     return render
 
 
-def _cell(template: "jsonpath.Template", obj: JSONObject) -> str:
+def _cell(template: jsonpath.Template, obj: JSONObject) -> str:
     values = [value for found in template.results(obj) for value in found]
     return ",".join(jsonpath.to_text(value) for value in values) if values else "<none>"

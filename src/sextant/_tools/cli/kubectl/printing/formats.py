@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 else:
     jsonpath = DeferredModule("sextant._shared.kube.apimachinery.jsonpath")
 
-Printer = Callable[[JSONObject], str]
+type Printer = Callable[[JSONObject], str]
 
 TABLES = ("", "wide")
 PLAIN = ("json", "name", "wide", "yaml")
@@ -71,7 +71,7 @@ def _braced(text: str) -> str:
     return text if "{" in text else jsonpath.relaxed(text)
 
 
-def _render(template: "jsonpath.Template", document: JSONObject, text: str) -> str:
+def _render(template: jsonpath.Template, document: JSONObject, text: str) -> str:
     try:
         return template.render(document)
     except jsonpath.JSONPathError as error:

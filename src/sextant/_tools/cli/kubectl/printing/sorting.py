@@ -25,7 +25,7 @@ class Key:
     amount: float | None
     words: list[tuple[int, int | str]]
 
-    def __lt__(self, other: "Key") -> bool:
+    def __lt__(self, other: Key) -> bool:
         if self.amount is not None and other.amount is not None:
             return (self.amount, self.words) < (other.amount, other.words)
         return (self.is_present, self.words) < (other.is_present, other.words)

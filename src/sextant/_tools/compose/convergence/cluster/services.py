@@ -39,11 +39,11 @@ _NOT_COPIED = ("environment", "build", "x-")
 """Variables get a key each. The others may have secrets that no pod shows."""
 
 
-def announce(project: Project, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
+def announce(project: Project, plans: Sequence[ServicePlan], image_ids: Mapping[str, str]) -> None:
     in_session(_announce)(project, plans, image_ids)
 
 
-async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
+async def _announce(session: Session, plans: Sequence[ServicePlan], image_ids: Mapping[str, str]) -> None:
     assert session.definition is not None
     client = session.client
     document = session.definition.model.document
@@ -100,7 +100,7 @@ def labels_of_networks(document: JSONObject, services: Iterable[str]) -> dict[st
     )
 
 
-def _headless_service(plan: "ServicePlan") -> JSONObject:
+def _headless_service(plan: ServicePlan) -> JSONObject:
     name = resource_name(plan.key)
     exposed = [text.split("/") for text in plan.config.get("ExposedPorts", ())][:_MAX_PORTS]
     ports = [{"name": f"{kind}-{port}", "port": int(port), "protocol": kind.upper()} for port, kind in exposed]
@@ -114,7 +114,7 @@ def _headless_service(plan: "ServicePlan") -> JSONObject:
     }
 
 
-def _definition(plan: "ServicePlan", image_id: str, service: JSONObject) -> JSONObject:
+def _definition(plan: ServicePlan, image_id: str, service: JSONObject) -> JSONObject:
     """Return the service's settings as a ConfigMap. The history has no content of the engine's pods and records."""
     settings = {key: value for key, value in plan.entry.items() if not key.startswith(_NOT_COPIED)}
     settings["image-id"] = image_id
@@ -130,7 +130,7 @@ def _definition(plan: "ServicePlan", image_id: str, service: JSONObject) -> JSON
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
-def _annotations(plan: "ServicePlan") -> dict[str, str]:
+def _annotations(plan: ServicePlan) -> dict[str, str]:
     needs = {resource_name(key): entry for key, entry in plan.definition.dependencies(plan.key).items()}
     hosts = [plan.key, plan.entry.get("container_name"), plan.entry.get("hostname")]
     hosts += [alias for endpoint in plan.networks.values() for alias in endpoint["Aliases"]]

@@ -2,17 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 from sextant._tools.compose.cluster.session import Session
 from sextant._tools.compose.engine.project import Project
 from sextant._tools.project.records import Record, read_record
 
-Params = ParamSpec("Params")
-Result = TypeVar("Result")
 
-
-def in_session(
+def in_session[**Params, Result](
     work: Callable[Concatenate[Session, Params], Awaitable[Result]],
 ) -> Callable[Concatenate[Project, Params], Result]:
     """Turn a coroutine function that takes a ``Session`` into a blocking one that takes a ``Project``."""

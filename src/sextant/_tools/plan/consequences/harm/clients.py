@@ -21,7 +21,7 @@ from sextant._tools.plan.consequences.harm.settings import settings_of
 _HOST_SETTING = re.compile(r"(?i)(host(name)?|addr(ess(es)?)?|server|endpoint|service(.?name)?|peer|seed|member)s?$")
 _SURELY_A_HOST = re.compile(r"(?i)(host(name)?|addr(ess(es)?)?|endpoint)s?$")
 _ADDRESS = re.compile(r"(?:([a-z][a-z\d-]*+)/)?([a-z][a-z\d.-]*+)(?::(\d{2,5}))?")
-_Calls = dict[tuple[ObjectRef, ObjectRef, int | None], Call]
+type _Calls = dict[tuple[ObjectRef, ObjectRef, int | None], Call]
 """Calls by client, Service and port."""
 
 

@@ -17,7 +17,7 @@ from sextant._tools.plan.images import Image, read_image
 from sextant._tools.plan.report import Unchecked
 from sextant._tools.plan.tools import UnavailableError
 
-Images = Mapping[str, Image | None]
+type Images = Mapping[str, Image | None]
 """By name, the images that were looked up. None stands for one that does not exist."""
 
 _ARCHITECTURE = "kubernetes.io/arch"

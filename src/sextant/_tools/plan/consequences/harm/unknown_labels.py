@@ -25,7 +25,7 @@ from sextant._tools.plan.policies.matching import matches_constraints
 from sextant._tools.plan.policies.model import Inventory, Request, UndecidedError, UnknownLabelsError, unknown_labels
 from sextant._tools.plan.report import Report, Unchecked
 
-_Doubts = Iterator[tuple[Unchecked, set[str]]]
+type _Doubts = Iterator[tuple[Unchecked, set[str]]]
 """Gaps, each with the selectors of which one has to match."""
 
 

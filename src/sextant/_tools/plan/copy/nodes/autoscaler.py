@@ -63,7 +63,7 @@ class NodeAutoscaler:
             self._assumptions.observations.added_nodes[claim.group.ref] += 1
         return bool(self._joining)
 
-    def _plan(self, placer: Placer) -> list["_Claim"]:
+    def _plan(self, placer: Placer) -> list[_Claim]:
         pending = [
             pod for pod in self._mirror.objects(PODS) if _needs_node(pod) and meta.uid(pod) not in self._given_up
         ]

@@ -44,11 +44,11 @@ _ALIASES = {
 _INHERITED = ("topology.kubernetes.io/region", "eks.amazonaws.com/compute-type", "kubernetes.azure.com/")
 _UNKNOWN_DISK_BYTES = 1 << 40
 
-Requirements = Mapping[str, Sequence[Requirement]]
+type Requirements = Mapping[str, Sequence[Requirement]]
 """By label."""
 
 
-def node_pools(snapshot: Snapshot, mirror: Mirror) -> list["NodePool"]:
+def node_pools(snapshot: Snapshot, mirror: Mirror) -> list[NodePool]:
     """Return the pools that provision, as the change has left them, the heaviest first."""
     models = ready_last(snapshot.of(NODES))
     pools = [

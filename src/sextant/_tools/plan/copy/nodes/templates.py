@@ -40,7 +40,7 @@ class NodeTemplate:
     """An existing node with the same kubelet, CSI drivers and static pods. It is empty if there is none."""
 
     @classmethod
-    def like(cls, node: JSONObject) -> "NodeTemplate":
+    def like(cls, node: JSONObject) -> NodeTemplate:
         status = node.get("status") or {}
         taints = (node.get("spec") or {}).get("taints") or ()
         lasting = [taint for taint in taints if not taint["key"].startswith(_TRANSIENT_TAINTS)]

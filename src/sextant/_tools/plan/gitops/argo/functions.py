@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Callable
 from itertools import filterfalse, islice
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -26,8 +26,6 @@ _REPEATING_VERB = re.compile(r"%[-+# 0-9.]*?(\d{3}|[*\[])")
 _PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]++(?:(?:[-_ ][A-Z]?|[A-Z])[a-z]++)*+")
 _KINDS = {"map": dict, "slice": list, "string": str, "bool": bool, "invalid": type(None)}
 """Numbers are left out: Go reads those of JSON as floats."""
-
-T = TypeVar("T")
 
 
 class _Parts(dict[str, str]):
@@ -89,7 +87,7 @@ def _to_json(value: Any) -> str:
     return re.sub(r"[<>&]", lambda found: f"\\u{ord(found[0]):04x}", _to_raw_json(value))
 
 
-def _of(kind: type[T], value: object) -> T:
+def _of[T](kind: type[T], value: object) -> T:
     if not isinstance(value, kind):
         raise TypeError(kind)
     return value

@@ -7,7 +7,7 @@ from typing import Literal
 from sextant._shared.foundation.formats.regex import PatternError, Regex
 from sextant._tools.plan.gitops.model import RenderError
 
-Dialect = Literal["path", "doublestar", "pathspec", "glob"]
+type Dialect = Literal["path", "doublestar", "pathspec", "glob"]
 
 _MAX_LENGTH = 4096
 _PIECE = re.compile(r"\\.|\[[^\]]+\]|\*\*/|\*+|.", re.DOTALL)

@@ -12,7 +12,7 @@ from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.plan.gitops.argo.globs import matches
 from sextant._tools.plan.gitops.argo.specs import Ignored
 
-FieldPath = list[str | JSONObject]
+type FieldPath = list[str | JSONObject]
 """Each step is a key, an index, or the fields by which items of a list are selected. No fields select every item."""
 
 _JQ_STEP = re.compile(

@@ -18,7 +18,7 @@ _KINDS = (
     *("IngressClass", "Ingress", "APIService"),
 )
 
-Moment = tuple[int, int]
+type Moment = tuple[int, int]
 """The index of a phase, and a wave."""
 
 

@@ -1,6 +1,6 @@
 """The fields of Applications and ApplicationSets that decide what is deployed."""
 
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 
@@ -11,8 +11,6 @@ GROUP = "argoproj.io"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"
 _FREE_FORM = frozenset({"valuesObject", "valuesInline", "elements"})
 """The fields in which a null has a meaning. Elsewhere the API server drops it."""
-
-T = TypeVar("T")
 
 
 class _Fields(msgspec.Struct, frozen=True, rename="camel"):
@@ -273,7 +271,7 @@ class SetSpec(_Fields, frozen=True):
     strategy: JSONObject = {}
 
 
-def parse(value: Any, kind: type[T], what: str = "the spec") -> T:
+def parse[T](value: Any, kind: type[T], what: str = "the spec") -> T:
     try:
         return msgspec.convert(without_nulls(value, _FREE_FORM), kind, strict=False)
     except msgspec.ValidationError as error:

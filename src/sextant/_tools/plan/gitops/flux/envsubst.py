@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from sextant._tools.plan.gitops.model import RenderError
 
-Lookup = Callable[[str, bool], str]
+type Lookup = Callable[[str, bool], str]
 """Returns a variable's value. It is told whether the expression has a default."""
 
 _MAX_DEPTH = 32

@@ -1,6 +1,6 @@
 """The fields of Flux's custom resources that decide what is deployed, with their defaults."""
 
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -16,9 +16,6 @@ SOURCE_GROUP = "source.toolkit.fluxcd.io"
 
 class _Fields(msgspec.Struct, frozen=True, rename="camel"):
     pass
-
-
-T = TypeVar("T", bound=_Fields)
 
 
 class Reference(_Fields, frozen=True):
@@ -194,7 +191,7 @@ class GeneratorSpec(_Fields, frozen=True):
     artifacts: list[_Artifact] = []
 
 
-def spec_of(obj: JSONObject, kind: type[T]) -> T:
+def spec_of[T: _Fields](obj: JSONObject, kind: type[T]) -> T:
     """Read an object's spec. Raises RenderError for one that Flux's schema refuses too."""
     try:
         return msgspec.convert(without_nulls(obj.get("spec") or {}, _FREE_FORM), kind)

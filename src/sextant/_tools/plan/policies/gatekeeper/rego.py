@@ -14,7 +14,7 @@ import orjson
 from sextant._tools.plan.policies.expressions import WHO_WRITES
 from sextant._tools.plan.policies.model import UndecidedError
 
-Path = tuple[str, ...]
+type Path = tuple[str, ...]
 
 _STRING = r'"(?:[^"\\\n]|\\.)*"|`[^`]*`'
 _TOKEN = re.compile(rf"#[^\n]*|{_STRING}|\w+|:=|[=!<>]=|[^ \t\r]", re.ASCII)
@@ -90,7 +90,7 @@ class _Module:
         """The positions inside any brackets."""
         self._scan()
 
-    def holders_from(self, name: str, value: Path, modules: "list[_Module]") -> Iterator[tuple[str, Path]]:
+    def holders_from(self, name: str, value: Path, modules: list[_Module]) -> Iterator[tuple[str, Path]]:
         """Check each use of a variable, and yield the variables to which it passes on ``input`` or the review."""
         for start, word in enumerate(self._tokens):
             if word != name or self._tokens[start - 1] == ".":
@@ -134,7 +134,7 @@ class _Module:
                 return
             position += 2
 
-    def _receivers(self, start: int, end: int, modules: "list[_Module]") -> list[str]:
+    def _receivers(self, start: int, end: int, modules: list[_Module]) -> list[str]:
         """Return the variables that get the value between two positions, or none if it may go anywhere else."""
         before = self._tokens[start - 1]
         after = self._tokens[end]

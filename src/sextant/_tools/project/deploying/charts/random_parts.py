@@ -39,7 +39,7 @@ class Difference:
     positions: dict[str, int]
 
     @classmethod
-    def between(cls, text: str, other: str) -> "Difference":
+    def between(cls, text: str, other: str) -> Difference:
         """Compare word by word or, where punctuation is random too, line by line."""
         for pattern in (_WORD, _LINE, _WHOLE):
             pieces = pattern.split(text)

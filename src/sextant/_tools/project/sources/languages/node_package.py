@@ -78,7 +78,7 @@ class Package:
     def field(self, key: str) -> str:
         return value if isinstance(value := self._document.get(key), str) else ""
 
-    def members(self) -> list["Package"]:
+    def members(self) -> list[Package]:
         """Return the packages of the workspace whose root this is."""
         try:
             declared = yaml.safe_load(self.root.text("pnpm-workspace.yaml")) or self._document.get("workspaces")

@@ -31,7 +31,7 @@ class Verdict(NamedTuple):
     error: str = ""
 
 
-Decide = Callable[[Mapping[str, Any]], Verdict]
+type Decide = Callable[[Mapping[str, Any]], Verdict]
 """The authorization callback behind the CEL ``authorizer``.
 
 It receives the request attributes (verb, path or resource, ...); ``service_account`` is "namespace:name".
@@ -55,7 +55,7 @@ class PendingCheck:
     attributes: Mapping[str, Any]
     cel_type: str
 
-    def narrowed(self, cel_type: str, **attributes: str) -> "PendingCheck":
+    def narrowed(self, cel_type: str, **attributes: str) -> PendingCheck:
         return replace(self, attributes={**self.attributes, **attributes}, cel_type=cel_type)
 
 

@@ -23,7 +23,7 @@ define = FORMATS.define
 KIND: Final = "kubernetes.NamedFormat"
 _UUID: Final = re.compile(r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE)
 
-Check = Callable[[str], list[str]]
+type Check = Callable[[str], list[str]]
 
 
 class FormatValue:

@@ -10,7 +10,7 @@ from sextant._shared.kube.apimachinery.cel.values import EvaluationError
 
 NETWORKS: Final = Library()
 define = NETWORKS.define
-Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+type Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 IP_KIND: Final = "net.IP"
 CIDR_KIND: Final = "net.CIDR"
 
