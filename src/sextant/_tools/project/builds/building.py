@@ -192,7 +192,7 @@ def check_source(source: Source, boundary: Boundary) -> None:
 async def seek_approvals(
     source: Source, options: BuildOptions, sandbox: BuildSandbox, cache: BuildCache | None = None
 ) -> None:
-    """Ask now what the source's build would ask."""
+    """Ask now for the approvals that the source's build will need."""
     if source.kind is BuildKind.DOCKERFILE:
         await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
         await _granted_network(source, parse_dockerfile(source, options, sandbox.boundary), options, sandbox)

@@ -134,7 +134,7 @@ def find_contents(
 
 
 def _documented_choice(files: list[Path], *, has_sources: bool) -> str:
-    """Say that the Compose ``files`` of one of the project's commands are deployed, and how to choose otherwise."""
+    """Return a note that names the deployed Compose ``files``, and says how to choose others."""
     return (
         f"{' with '.join(map(os.path.relpath, files))} is deployed, as a command in the README, Makefile or "
         "package.json names it: '-f FILE' deploys another"
@@ -197,7 +197,7 @@ def _looks_like_compose(path: Path) -> bool:
 
 
 def _builds_only(root: Path, models: _Models) -> tuple[Translation, list[ComposeBuild], str]:
-    """Read the builds of the folder's Compose files, and say how to deploy those instead.
+    """Return the translation and the builds of Compose files that supply only builds, and how to deploy them instead.
 
     Their faults are only warnings, as manifests may not need them.
     """

@@ -98,7 +98,7 @@ def _command(artifact: Artifact) -> str:
 
 
 def annotate(distribution: Distribution, users: Sequence[tuple[JSONObject, JSONObject]]) -> None:
-    """Ask for the instrumentation of the (workload, container) pairs in ``users``."""
+    """Annotate the (workload, container) pairs in ``users`` so that the distribution is injected into them."""
     for obj, container in users:
         annotations = workloads.section(pod_template(obj) or {}, "metadata", "annotations")
         key = container_names_key(distribution.annotation)
@@ -113,7 +113,7 @@ def _annotations_of_pods(obj: JSONObject) -> Mapping[str, str]:
 
 
 def _decides_itself(annotations: Mapping[str, str]) -> bool:
-    """Whether the annotations of a pod template or a namespace say what is to be instrumented."""
+    """Whether the annotations of a pod template or a namespace already choose the instrumentation."""
     keys = {*INJECT_ANNOTATIONS, *CONTAINER_NAMES} - ({INJECT_SDK} if annotations.get(INJECT_SDK) == "true" else set())
     return not keys.isdisjoint(annotations)
 

@@ -53,7 +53,7 @@ class DevOptions:
         )
 
     def alternative(self, contents: Contents) -> str:
-        """Return the last line of a failure: what was chosen without being asked for, and how to run the rest."""
+        """Return a hint for the end of an error: which files were chosen by default, and how to run the others."""
         if contents.manifest_places and not self.manifests and (contents.candidates or contents.compose.env_files):
             return f"{contents.alternative}; to run the project without them: {self.command} --no-manifests"
         return contents.alternative

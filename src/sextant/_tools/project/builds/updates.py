@@ -93,7 +93,7 @@ class UpdateRecorder:
             renewing.cancel()
 
     async def note_sync(self, source: Source, *, has_copied: bool) -> None:
-        """Record that a source's containers have its files. That is also news after a broken edit was undone."""
+        """Record a successful sync if it has copied files or follows a failed one, as after an undone edit."""
         if has_copied or source.name in self._failed_syncs:
             self._failed_syncs.discard(source.name)
             self._unwritten |= update_entry("sync", source.name, Update("succeeded", self._client.clock.now()))
@@ -106,7 +106,10 @@ class UpdateRecorder:
         await self.flush()
 
     async def flush(self) -> None:
-        """Write what is left. In another cluster, a project has no record until it is deployed, or none at all."""
+        """Write the pending updates to the project's record.
+
+        In another cluster, the record may not exist yet, or ever.
+        """
         async with self._lock:
             if not self._unwritten:
                 return

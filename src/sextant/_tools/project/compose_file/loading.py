@@ -372,7 +372,7 @@ class _Loader:
 
 
 def _is_present(file: Path, role: str) -> bool:
-    """Whether a file exists. Raise if it is out of reach or a dangling link, as its variables would count as unset."""
+    """Whether a file exists. Raise if it is unreachable or a dangling link, as its variables would count as unset."""
     try:
         is_file = presence.is_file(file)
         dangling = None if is_file else presence.why_dangling(file)

@@ -72,7 +72,7 @@ def _each(shape: Shape, keys: str) -> dict[str, Shape]:
 
 
 def _kept(shape: Scalar) -> Scalar:
-    """Return a shape whose zero differs from its absence, and so stays in the model."""
+    """Return a copy of a shape whose zero value stays in the model, since it differs from an absent one."""
     return replace(shape, omitted=())
 
 
@@ -130,7 +130,7 @@ def _nano_cpus(cpus: float) -> int:
 
 
 def _shares(shares: int) -> int:
-    """Keep a weight in the kernel's range, outside which runc starts no container on cgroup v1."""
+    """Clamp a CPU weight to the kernel's range, outside which runc starts no container on cgroup v1."""
     return min(max(shares, 2), 262_144) if shares > 0 else shares
 
 

@@ -82,7 +82,7 @@ def is_hint(table: Keys, key: str, value: object = None) -> bool:
 
 
 def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "", outcome: str = "nothing is started") -> None:
-    """Raise ``DevError``, which begins with ``outcome``, if there is any.
+    """Raise a ``DevError`` that begins with ``outcome`` and lists the unmet demands, if there are any.
 
     ``remedy`` is another way out than to change the file.
     """
@@ -93,7 +93,7 @@ def refuse_unmet(unmet: Iterable[Unmet], remedy: str = "", outcome: str = "nothi
 
 
 def _describe(unmet: Sequence[Unmet]) -> Iterator[str]:
-    """Yield a line for each, but one for many bind mounts below a folder that the user could allow instead."""
+    """Yield a line for each unmet demand. Many bind mounts below one folder share a line that suggests allowing it."""
     groups: dict[Path | Unmet, list[Unmet]] = {}
     for one in unmet:
         groups.setdefault((one.outside and _widest_to_allow(one.outside)) or one, []).append(one)
@@ -121,7 +121,10 @@ def _widest_to_allow(path: Path) -> Path | None:
 
 
 def _how_to_override(unmet: Sequence[Unmet]) -> str:
-    """Say how to change the file. ``!reset`` would take all of a service's mounts, and with them its data volume."""
+    """Return advice on overriding the unmet settings in the Compose file.
+
+    It avoids ``!reset`` for mounts, which would remove all of a service's mounts, and with them its data volume.
+    """
     keys = {one.key.partition(".")[0] for one in unmet}
     if keys.isdisjoint(_MOUNT_KEYS):
         return "Change that, or take it out with !reset in an override file."

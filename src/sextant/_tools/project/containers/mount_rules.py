@@ -74,7 +74,7 @@ def has_protected_git(source: Path, boundary: Boundary) -> bool:
 
 
 def _may_write_git(path: Path, boundary: Boundary) -> bool:
-    """Whether the user has allowed this part of a ``.git`` by name, and not just a folder around it."""
+    """Whether a path in a ``.git`` may be written: the user has allowed it by name, not just a folder around it."""
     return any(".git" in allowed.parts and path.is_relative_to(allowed) for allowed in boundary.allowed)
 
 
@@ -101,7 +101,7 @@ def create_folder(path: Path) -> None:
 
 
 def _is_dispensable(source: Path) -> bool:
-    """Whether a path is a socket, a device or a file of the system, so that it has no data and no settings."""
+    """Whether a service can start without a mount: it is a socket, a device or a system file, not data or settings."""
     if any(map(Path(os.path.normpath(source)).is_relative_to, _SYSTEM_PATHS)):
         return True
     try:

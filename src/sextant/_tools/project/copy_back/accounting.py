@@ -51,7 +51,7 @@ class Accountant:
     """Whether the user's command has written the files, so that build output is wanted in the folder."""
 
     def outcome(self, name: str, listing: Listing) -> Outcome:
-        """Return what becomes of a file. Only the project's declarations can let it go."""
+        """Decide whether a file is copied back, set aside or discarded. Only a declaration makes it disposable."""
         if self.declarations.is_disposable(name):
             return Outcome.DISPOSABLE
         mode = listing.files[name].mode
@@ -65,7 +65,7 @@ class Accountant:
         return Outcome.COPIED
 
     async def survey(self, container: ContainerFiles, *, is_complete: bool) -> Survey:
-        """Return the files to keep, changed or not. Unless it ``is_complete``, only those that go to the folder."""
+        """Return the container's files to keep, changed or not. Without ``is_complete``, only those for the folder."""
         listing = await container.listing(with_dependencies=is_complete)
         wanted = {Outcome.COPIED, Outcome.SET_ASIDE} if is_complete else {Outcome.COPIED}
         parts = await _database_parts(container, listing)
@@ -102,7 +102,7 @@ class Accountant:
 
 
 def has_image_digest(name: str, listing: Listing) -> bool:
-    """Whether the supervisor notes such a file's digest at the start. For all dependencies, that would take long."""
+    """Whether the supervisor records this file's digest at the start. It skips dependencies, which would take long."""
     return not names.is_of_tools(name) and "\n" not in name and _is_regular(name, listing)
 
 

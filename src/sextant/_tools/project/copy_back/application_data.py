@@ -83,7 +83,10 @@ class ApplicationData:
         """The sources that are deployed again for such files. Their containers do not serve through a rollout."""
 
     async def copy_running(self) -> bool:
-        """Copy from the containers that run, and return whether all has arrived. They keep it, so nothing is raised."""
+        """Copy data from the running containers, and return whether all has arrived.
+
+        Failures are not raised, as the containers still have it.
+        """
         is_complete = True
         try:
             for writer in await self._writers():
@@ -95,7 +98,7 @@ class ApplicationData:
         return is_complete
 
     async def copy_ended(self, *, waits: bool = True, is_removal: bool = False) -> bool:
-        """Copy what ended pods have left on their nodes, and discard it unless a successor may come.
+        """Copy the files that ended pods have left on their nodes, and discard them unless a new pod may need them.
 
         A call that ``waits`` gives ending pods some seconds, and repeats copies that have failed. A Job's files are
         discarded only after a removal, as it is also absent between two runs. Return whether all has arrived.
@@ -113,7 +116,10 @@ class ApplicationData:
         return all(settled) and not gaps
 
     async def _settle(self, holder: Holder, *, waits: bool, is_wanted: bool) -> bool:
-        """Copy and discard one pod's files as far as is due. Return whether nothing is left for a later command."""
+        """Copy the files that one pod has left, and discard them if due.
+
+        Return whether nothing is left for a later command.
+        """
         if not holder.has_ended:
             lingers = bool(annotation(holder.pod, FILES_LINGER))  # the node deletes the others by itself
             if waits and lingers:
@@ -225,7 +231,7 @@ class ApplicationData:
         return [writer for service in services for writer in writers_of(service)]
 
     async def _must_halt(self, writer: Writer) -> bool:
-        """Whether a container's last copy must come before its replacement, and cannot follow it."""
+        """Whether a container must be stopped and copied from before it is replaced, as a later copy would not do."""
         if writer.is_running and writer.leaves_files and writer.source not in self.late_sources:
             with contextlib.suppress(*FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
                 copier = await self._copy_from(writer, writer.pod, Occasion.BEFORE_END)
@@ -247,7 +253,7 @@ class ApplicationData:
         return True
 
     async def _halt(self, writer: Writer) -> contextlib.AbstractAsyncContextManager[JSONObject]:
-        """End a container's writing, and return the pod by way of which its files are read."""
+        """Stop a container's service, and return a context that runs a pod through which its files can be read."""
         if writer.service and any(replica.state is not State.EXITED for replica in writer.service.replicas):
             self._stopped.add(writer.name)
             await stop_service(self._client, writer.service)

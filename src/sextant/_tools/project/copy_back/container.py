@@ -1,6 +1,6 @@
 """Lists and reads the sources in a container, whatever bytes their names have.
 
-Each call sends its own shell commands. The supervisor of any release evaluates them, with ``$box`` for BusyBox and
+Each call sends its own shell commands. The supervisor of any version evaluates them, with ``$box`` for BusyBox and
 ``$state`` for its writable folder. No path contains ``//``, which therefore delimits names where a NUL cannot.
 """
 
@@ -127,7 +127,7 @@ class ContainerFiles:
             await self._run(_APPEND, version_list, data=os.fsencode("\n".join(lines) + "\n"))
 
     async def mark_start(self) -> None:
-        """Count the files as the image's, in a container whose program is not the supervisor."""
+        """Record the present files as the image's baseline, in a container that does not run the supervisor."""
         await self._run(_MARK_START)
 
     async def _run_on(self, script: str, names: Collection[str]) -> bytes:

@@ -99,7 +99,10 @@ class CopyBack:
 
     @property
     def has_baseline(self) -> bool:
-        """Whether ``collect`` has found the settled versions. A layer in which no application has run has none."""
+        """Whether ``collect`` has found a list of settled versions to compare with.
+
+        A layer in which no application has run has none.
+        """
         return bool(self._before)
 
     @property
@@ -118,7 +121,7 @@ class CopyBack:
         return notes
 
     async def begin(self) -> None:
-        """Note the files as they are before a command."""
+        """Record the files' versions before a command runs, for ``finish`` to compare with."""
         self._is_of_command = True
         if is_last := self._occasion is Occasion.LAST:
             await self._container.mark_start()
@@ -126,14 +129,17 @@ class CopyBack:
         self._before = {name: digest for item in survey.items for name, digest in item.versions.items()}
 
     async def finish(self) -> tuple[list[str], list[str]]:
-        """Keep the files that have changed since ``begin``. Return their names in the folder, and warnings."""
+        """Copy or set aside the files changed since ``begin``. Return their names in the folder, and warnings."""
         async with self._folder.turn():
             settled, self._shared = await self._container.versions("settled", "shared")
             await self._keep_all(Accountant(self._declarations, is_of_command=True), settles=bool(settled))
         return self._report()
 
     async def collect(self, mounts: Sequence[PurePosixPath] = ()) -> tuple[list[str], list[str]]:
-        """Keep the files that are not settled, except those at ``mounts``. Return as ``finish``."""
+        """Copy or set aside the files that are not settled, except those at ``mounts``.
+
+        The result is as for ``finish``.
+        """
         root = PurePosixPath(self._sources.path)
         volumes = [f"{mount.relative_to(root)}/" for mount in mounts if mount.is_relative_to(root)]
         async with self._folder.turn():
@@ -182,7 +188,7 @@ class CopyBack:
         return True
 
     def _aside_versions(self, item: Item) -> Digests:
-        """Return an item's entries in the list ``aside``. They lapse when the project declares it as data."""
+        """Return an item's versions for the list ``aside``. They lapse if the project later declares it as data."""
         mark = "+data" if self._declarations.is_data(item.name) else ""
         return {name: digest + mark for name, digest in item.versions.items()}
 
@@ -233,7 +239,7 @@ class CopyBack:
             await self._settle([item for item in items if item.name not in self._causes], in_place)
 
     async def _settle(self, stored: Sequence[Item], in_place: set[str]) -> None:
-        """Tell the container which versions need no further copy."""
+        """Record in the container which versions are stored, so that they are not copied again."""
         settled: Digests = {}
         aside: Digests = {}
         for item in stored:
@@ -314,7 +320,7 @@ class CopyBack:
                 self._clear([item])
 
     def _archive(self, items: Sequence[Item], files: Mapping[str, File]) -> None:
-        """Set files aside, also those that the folder could not take."""
+        """Store files in a new archive, and warn of those that were meant for the folder."""
         members = {name: files[name] for item in items for name in item.versions}
         try:
             self.set_aside[self._archives.add(members)] = list(members)

@@ -49,7 +49,10 @@ def source_of(image: str) -> str:
 
 
 def copy_of(directory: Path, project: Path) -> SourceCopy:
-    """Describe an image that was just built. The project's folder takes the files of a ``directory`` outside it."""
+    """Return the folder and the language of the sources that a new image has a copy of.
+
+    The project's own folder stands for a ``directory`` outside it.
+    """
     folder = str(directory.relative_to(project)) if directory.is_relative_to(project) else "."
     with contextlib.suppress(DevError):  # a Python project may have other languages' files without a program
         if detection.detect_language(directory) is detection.NODE:

@@ -107,7 +107,9 @@ class FetchedFiles:
                 await require_consent(writer.name, failure, self.tell, self.confirm)
 
     async def _examine(self, writers: Sequence[Writer], root: Path | None) -> Images:
-        """Ask the images that the record lacks. Files whose source folder is unknown go to the project's, ``root``.
+        """Probe the images that the record lacks for a copy of sources.
+
+        Files whose source folder is unknown go to the project's folder, ``root``.
 
         If an image does not answer, and its folder would be deployed as a copy today, it counts as one.
         """
@@ -156,7 +158,10 @@ class FetchedFiles:
         return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
     async def _try_fetch(self, writer: Writer, folder: Folder, interpreter: Interpreter) -> str:
-        """Return why files are not saved, or "". A file may change meanwhile, and the container may end."""
+        """Fetch a container's changed files, and return why that failed, or "".
+
+        A file may change meanwhile, and the container may end.
+        """
         saved: dict[str, str] = {}
         failure = ""
         for _ in range(_ATTEMPTS):

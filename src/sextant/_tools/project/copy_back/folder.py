@@ -39,7 +39,7 @@ class Folder:
         self.path = project / relative
 
     def look(self, name: str) -> Present:
-        """Raises ``OSError`` if something other than a regular file is in the way."""
+        """Return the state of the file with this name. Raise ``OSError`` if it is not a regular file."""
         try:
             with self.place(name) as file:
                 is_executable = file.is_file() and bool(file.stat().st_mode & 0o111)

@@ -110,7 +110,7 @@ class Interpreter:
     program: str
     idle_program: str
     probe_program: str
-    """Succeeds in an image that ``dev`` has built without a Dockerfile. Its paths are those of all releases."""
+    """Succeeds in an image that ``dev`` has built without a Dockerfile. Its paths are the same in all versions."""
 
 
 PYTHON = Interpreter(

@@ -46,7 +46,10 @@ def file_nodes(objects: Iterable[JSONObject]) -> frozenset[str]:
 
 
 async def list_holders(client: RestClient, project: str, namespace: str) -> Listing:
-    """List those of the project's services. A node that cannot have files for its folder need not answer."""
+    """List the pods of the project's services whose files the nodes hold.
+
+    A node that does not answer is a gap only if it may have files for the project's folder.
+    """
     record = await read_record(client, project, namespace)
     needed = record.file_nodes if record else frozenset({_ANY_NODE})
     try:

@@ -53,7 +53,10 @@ def is_passing(name: str) -> bool:
 
 
 def is_data(name: str) -> bool:
-    """Whether no tool of the machine would run the file."""
+    """Whether a file is safe to copy to the host, as ``app.db`` is.
+
+    A script is not: an editor or a test runner might execute it.
+    """
     return bool(_DATA.fullmatch(name))
 
 

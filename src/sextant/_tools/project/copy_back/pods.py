@@ -84,7 +84,7 @@ def reader_of(
 def image_reader_of(
     client: RestClient, pod: JSONObject, container: JSONObject, command: Sequence[str] = _IDLE
 ) -> contextlib.AbstractAsyncContextManager[JSONObject]:
-    """Like ``reader_of``, but with the files as they are in the container's image."""
+    """Run an idle pod like that of ``reader_of``, but with the files as they are in the container's image."""
     return _running(client, _reader(pod, container, command))
 
 

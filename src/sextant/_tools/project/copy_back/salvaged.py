@@ -108,7 +108,7 @@ class SalvagedFiles:
         return any(node and node.effective_node_name == writer.pod["spec"].get("nodeName") for node in asked)
 
     async def request_existing(self) -> bool:
-        """Ask for the files of pods that have no request yet. Return whether any got one."""
+        """Request the salvage of files for the pods that have no request yet. Return whether any got one."""
         name, namespace = self._project
         pods = [pod for pod in await self._pods() if not self._is_requested(pod)]
         if not (pods and self._layout):
@@ -141,7 +141,7 @@ class SalvagedFiles:
                 self._tell(f"warning: files of a removed container stay in {files}: {one_sentence(error)}")
 
     async def collect_last(self) -> None:
-        """Like ``collect``, once a deleted project's containers are gone. Then withdraw its requests."""
+        """Wait until a deleted project's containers are gone, ``collect`` their files, and withdraw its requests."""
         requests = (file for store in self.stores for file in store.glob(f"*/{REQUEST}"))
         places = {file.parent for file in requests if _request_in(file.parent).project == self._project}
         try:
@@ -155,7 +155,10 @@ class SalvagedFiles:
                 remove_tree(place)
 
     async def _wait_for_removal(self, places: set[Path]) -> None:
-        """Ask the runtimes, as a finished pod leaves the API before its containers are removed."""
+        """Wait until the runtimes have removed the containers of these requests.
+
+        The runtimes are asked directly, as a finished pod leaves the API before its containers are removed.
+        """
         for store in {place.parent for place in places}:
             patience = Patience(self._client.clock, _ENDING_SECONDS)
             while True:

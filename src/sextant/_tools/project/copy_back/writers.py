@@ -50,7 +50,7 @@ class Writer:
 
     @property
     def mark(self) -> str:
-        """Its ``Sources`` as JSON, or ""."""
+        """The annotation with the container's ``Sources`` as JSON, or ""."""
         return annotation(self.pod, SOURCES_ANNOTATION + self.container["name"])
 
     @property
@@ -78,7 +78,7 @@ class Writer:
         return str(self.pod["metadata"].get("creationTimestamp", ""))
 
     def has_role_of(self, other: Writer) -> bool:
-        """Whether both are versions of one container."""
+        """Whether both writers are the same container of the same source, possibly in different pods."""
         return (self.source, self.container["name"]) == (other.source, other.container["name"])
 
     def mounts(self) -> list[PurePosixPath]:

@@ -160,7 +160,10 @@ class Deployer:
         await self._write(resource, obj, before, applied)
 
     async def _record_borrower(self, resource: ResourceType, live: JSONObject, standing: Standing) -> None:
-        """Note that two projects use a cluster-wide object. If this one adopts it, its former owner is the borrower."""
+        """Label a cluster-wide object that two projects use with its borrower.
+
+        If this project adopts the object, the former owner is the borrower.
+        """
         if resource.namespaced or not _project_of(live):
             return
         if standing is Standing.BORROWED:

@@ -34,7 +34,7 @@ async def find_user(client: RestClient, discovery: Discovery, claim: JSONObject)
 
 
 async def _stays(client: RestClient, discovery: Discovery, obj: JSONObject) -> bool:
-    """Whether neither an object nor one of its controllers has been deleted. One that cannot be read has not."""
+    """Whether an object stays: neither it nor a controller above it is deleted. An unreadable controller stays."""
     seen = set()
     while not meta.deletion_timestamp(obj):
         seen.add(meta.uid(obj))

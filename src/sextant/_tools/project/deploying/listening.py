@@ -54,7 +54,9 @@ def _may_require_tls(answer: bytes | None) -> bool:
 
 
 async def _ask(endpoint: Endpoint, clock: Clock) -> bytes | None:
-    """Return the start of the answer, in HTTP up to the status. It is empty after a hang-up, and None after silence.
+    """Send ``OPTIONS`` to an endpoint, and return the start of the answer, in HTTP up to the status.
+
+    The result is empty after a hang-up, and None after a timeout.
 
     The certificate is not verified: in development it is usually self-signed, and the request holds no secret.
     """
@@ -78,7 +80,10 @@ async def _ask(endpoint: Endpoint, clock: Clock) -> bytes | None:
 
 
 async def with_upstream(endpoint: Endpoint, clock: Clock, progress: Callable[[str], None], seconds: float) -> Endpoint:
-    """Like ``with_protocol``, but wait up to ``seconds`` for a proxy's upstream, which may have no port to probe."""
+    """Detect an endpoint's protocol, and wait up to ``seconds`` for a proxy's upstream.
+
+    The upstream may have no port to probe.
+    """
     deadline = clock.monotonic() + seconds
     asked = await with_protocol(endpoint, clock)
     if asked.gateway_status and seconds:

@@ -131,12 +131,12 @@ class Ownership:
         return Standing.FOREIGN
 
     def _is_shared(self, claim: JSONObject, live: JSONObject) -> bool:
-        """Whether a claim is meant to be somebody else's. A twin has been made for the project, with consent."""
+        """Whether a claim is meant to be shared: it is external, declared as shared, or an approved twin."""
         is_external = annotation(claim, EXTERNAL_ANNOTATION) == "true"
         return is_external or meta.name(claim) in self.shared_claims or TWIN_OF in meta.labels(live)
 
     async def _would_change(self, resource: ResourceType, obj: JSONObject, live: JSONObject) -> bool:
-        """Whether a cluster-wide object says more, or something else, than the cluster's."""
+        """Whether applying a cluster-wide object would change the live one."""
         wanted = copy.deepcopy(obj)
         labels = {key: value for key, value in meta.labels(obj).items() if key not in self._owner.labels}
         wanted["metadata"] = {"name": meta.name(obj), "labels": labels, "annotations": meta.annotations(obj)}
@@ -154,7 +154,7 @@ class Ownership:
 def is_made_by_dev(obj: JSONObject) -> bool:
     """Whether ``dev`` created or adopted a cluster-wide object that has a project's label.
 
-    Releases up to 0.5.0 also put that label on other people's objects. Such an object has further field managers.
+    Sextant up to 0.5.0 also put that label on other people's objects. Such an object has further field managers.
     """
     entries = obj["metadata"].get("managedFields") or ()
     managers = {entry.get("manager") for entry in entries if not entry.get("subresource")}

@@ -236,7 +236,7 @@ class LocalPorts:
         raise DevError(f"no port from {_FALLBACK_PORTS[0]} to {_FALLBACK_PORTS[-1]} is free: choose one with --port")
 
     def choose_declared(self, declared: int, wanted_by: JSONObject) -> int:
-        """Like ``choose``, but go back to the port that a Compose file has ``declared`` once it is free.
+        """Choose and reserve a port, going back to the one that a Compose file has ``declared`` once it is free.
 
         A Service that may stay elsewhere does not move to the registry's port, where it could do less.
         """

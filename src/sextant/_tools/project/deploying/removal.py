@@ -193,7 +193,10 @@ class Remover:
         return [one for one in found if one.metadata["uid"] not in kept_uids]
 
     async def _is_made(self, one: Found) -> bool:
-        """Whether the project has made a cluster-wide object. One that names no namespace could be a namesake's."""
+        """Whether the project has created a cluster-wide object.
+
+        One without the label of a home namespace could belong to another project of the same name.
+        """
         if HOME_LABEL in meta.labels(one.obj):
             return True
         with suppress_status(HTTPStatus.FORBIDDEN):
@@ -320,7 +323,7 @@ class Remover:
         return f"the project {others[0]} uses it" if others else ""
 
     async def _lasts(self, one: Found) -> bool:
-        """Whether an object would stay in its namespace, and somebody could miss it."""
+        """Whether an object would outlast the project in its namespace, and is none of Kubernetes' own."""
         if one.is_claim:
             return True
         if owners := meta.owner_references(one.obj):
@@ -390,7 +393,10 @@ def _may_hold_data(resource: ResourceType) -> bool:
 
 
 def _turn(one: Found) -> int:
-    """Order deletions: custom objects, hooks that would outlast their server, the rest, and claims once unmounted."""
+    """Return an object's rank in the order of deletion.
+
+    Custom objects go first, then the hooks that would outlast their server, then the rest, and last the claims.
+    """
     if one.resource.group in _REQUEST_HOOKS:
         return 1
     if one.is_custom:

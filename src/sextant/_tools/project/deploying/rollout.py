@@ -194,7 +194,7 @@ class Rollout:
                 self._fail(name, message, await self._cause(name, problem))
 
     async def _judge_ports(self, problems: dict[str, Problem]) -> None:
-        """Fail the workloads that have come to rest on another port, unhealthy or crashed, unless one is starting."""
+        """Fail the workloads that are stuck on another port, unhealthy or crashed, unless one is still starting."""
         now = self._client.clock.monotonic()
         earlier = self._mismatches
         self._mismatches = {}
@@ -229,7 +229,10 @@ class Rollout:
         return None if failed.isdisjoint(dependencies_of(obj)) else Cause.DEPENDENCY
 
     def _may_fail(self, name: str) -> bool:
-        """Whether a workload is an optional dependency. An update that breaks one is rolled back all the same."""
+        """Whether the rollout goes on if this workload fails, as it is an optional dependency.
+
+        An update that breaks one is rolled back all the same.
+        """
         return name in self._queue.optional and (self._failures is not None or name not in self._updated)
 
     def _fail(self, name: str, message: str, cause: Cause | None) -> None:
@@ -245,7 +248,7 @@ class Rollout:
         self._failures.setdefault(name, message)
 
     async def _problems_by(self, deadline: float) -> dict[str, Problem]:
-        """Ask again until the monotonic time ``deadline`` if the API server is too busy to keep a connection."""
+        """Return the workloads' problems. While the API server is busy, retry until the monotonic time ``deadline``."""
         while True:
             try:
                 return await self._problems()
@@ -294,7 +297,7 @@ class Rollout:
         return None
 
     def _outlasts(self, pod: JSONObject, status: JSONObject, last_run: JSONObject) -> bool:
-        """Whether a container has run for clearly longer than its ``last_run``, or that was no short one."""
+        """Whether a container has recovered: it has run clearly longer than its ``last_run``, or that run was long."""
         clock = self._client.clock
         running = (status.get("state") or {}).get("running")
         lasted = _seconds(last_run.get("finishedAt")) - _seconds(last_run.get("startedAt"))
@@ -390,7 +393,7 @@ def _is_done(obj: JSONObject) -> bool:
 
 
 def _in_dockers_terms(problem: Problem) -> Problem:
-    """Add what a Compose service's restart policy and health check make of a problem."""
+    """Adjust a problem for a Compose service: it is fatal without a restart, and reworded if it is unhealthy."""
     pod = problem.pod
     if pod and problem.exits and annotation(pod, RESTART) and replica_of(pod, "").state is State.EXITED:
         return replace(problem, is_fatal=True)
@@ -425,7 +428,10 @@ def _container(problem: Problem) -> JSONObject:
 
 
 def _is_proven(problem: Problem) -> bool:
-    """Whether the container's readiness takes an answer of its program. An open port may be a dying server's."""
+    """Whether the container's readiness probe needs an answer from its program.
+
+    A TCP probe does not: an open port may be a dying server's.
+    """
     return not {"httpGet", "exec", "grpc"}.isdisjoint(_container(problem).get("readinessProbe") or ())
 
 

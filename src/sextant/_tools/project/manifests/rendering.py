@@ -177,7 +177,7 @@ async def render_manifests(
 ) -> list[Manifest]:
     """Return the objects of files, folders, kustomizations and charts.
 
-    A chart is rendered as the release ``release``. All that is read must lie within ``boundary``.
+    A chart is rendered as the Helm release ``release``. All that is read must lie within ``boundary``.
     """
     manifests: list[Manifest] = []
     for place in places:

@@ -128,7 +128,7 @@ class ProjectPipeline:
         return bool(self.salvaged.stores) and not self.target.registry
 
     async def _check(self, release: Release, last: Release | None) -> None:
-        """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
+        """Print the new warnings, and raise unless the release is approved and the node can run it."""
         await self._require_demands(release.project)
         self._deployer.ownership.shared_claims = release.project.contents.compose.shared_claims
         for source in release.project.sources:
@@ -160,7 +160,10 @@ class ProjectPipeline:
         self._warn_once(await approve_workloads(self._approver, translated))
 
     async def _check_node(self, release: Release, objects: list[JSONObject]) -> list[str]:
-        """Check the node's support. A project that separates no services runs without its policies."""
+        """Return warnings about what the node would ignore, or raise if the project cannot do without it.
+
+        A project that separates no services runs without its NetworkPolicies.
+        """
         policies = _network_policies(release, release.project.objects)
         dispensable = [workloads.describe(policy) for policy in policies if not separates_services(policy)]
         return await check_node_support(self.client, objects, self.target.layout, dispensable)

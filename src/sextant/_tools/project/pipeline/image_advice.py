@@ -14,7 +14,7 @@ _PUBLISHERS = frozenset({"library", "bitnami", "bitnamilegacy", "chainguard", "c
 
 
 def replaced_images(project: Project) -> Iterator[str]:
-    """Name the images of manifests that look like another maker's, and give way to a built one."""
+    """Yield a warning for each well-known image in the manifests that a built image of the same name replaces."""
     written = project.manifest_names
     for source in project.sources:
         for obj, container in workloads.users_of(source.name, project.objects):

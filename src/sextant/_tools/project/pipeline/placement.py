@@ -109,7 +109,7 @@ class Placer:
         if (conflict or not own) and all(other.name != name for other in neighbours):
             is_deployed = bool(await Deployer(self._client, name, record.namespace).own_objects(everywhere=False))
             is_deployed = is_deployed or await self._has_left_files(record)
-        if is_deployed and not own:  # by a release that kept no records, and left nothing that had failed
+        if is_deployed and not own:  # by a Sextant that kept no records, and left nothing that had failed
             record = replace(record, has_worked=True)
         external = await self._external_claim(project, record.namespace) if conflict or wants_own else ""
         external = "" if self._options.for_containers else external  # `compose` shares it with any namespace
@@ -154,7 +154,10 @@ class Placer:
         return bool(listing.holders or listing.gaps)
 
     async def _release_names(self, other: Record, wanted: frozenset[str]) -> bool:
-        """Delete a record that is in the way if its project has no objects, files or ``dev``. Return whether it was."""
+        """Delete a conflicting record if its project has no objects, files or running ``dev``.
+
+        Return whether it was.
+        """
         is_in_the_way = other.name == self._options.name or not wanted.isdisjoint(other.object_names)
         if not is_in_the_way or other.instead_of or self._is_running(other):
             return False

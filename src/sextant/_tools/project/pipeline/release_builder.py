@@ -239,7 +239,10 @@ def _last_words(output: Sequence[str], message: str) -> list[str]:
 
 
 def _is_verdict(line: str, message: str) -> bool:
-    """Whether a ``BuildError`` gives ``line`` as its cause. A command that it quotes may have the same words."""
+    """Whether a ``BuildError``'s message gives ``line`` as its cause.
+
+    A command that it quotes may have the same words.
+    """
     return f"failed: {line}" in message
 
 

@@ -62,7 +62,10 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
 
 @lru_cache(maxsize=1 << 16)
 def _has_secret_content(file: Path, _version: tuple[int, ...]) -> bool:
-    """Read a file once for each version of it, since a watched folder is scanned again and again."""
+    """Whether a file's text has a private key or a login.
+
+    The result is cached for each version of the file, since a watched folder is scanned again and again.
+    """
     return _SECRET_CONTENT.search(text_to_search(file)) is not None
 
 

@@ -25,7 +25,7 @@ _OPTION = re.compile(r"(?:^|\s)--[\w-]+=|^[\w.-]+(?:\[[^\]]*\])?\s*@")
 
 
 def check_recipe(recipe: Recipe, directory: Path, boundary: Boundary) -> None:
-    """Check all that a recipe copies, loads or builds."""
+    """Raise if a recipe copies, loads or builds a path outside ``boundary``."""
     for copy in recipe.files:
         boundary.check(directory / copy.source, "the recipe's source")
     if recipe.base_is_archive:

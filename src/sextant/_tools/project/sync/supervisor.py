@@ -61,7 +61,7 @@ def supervise(artifact: Artifact, users: Sequence[tuple[JSONObject, JSONObject]]
 
 
 def _pass_grace_period(workload: JSONObject, container: JSONObject) -> None:
-    """Give a Compose service its time to stop also when a sync restarts it: it may be a database."""
+    """Pass a Compose service's grace period to the supervisor, which restarts it after a sync: it may be a database."""
     if DEPENDS_ON_ANNOTATION in (workload.get("metadata", {}).get("annotations") or {}):
         period = (pod_template(workload) or {})["spec"].get("terminationGracePeriodSeconds", _MAX_STOP_SECONDS)
         variable = {"name": "SEXTANT_STOP_SECONDS", "value": str(min(period, _MAX_STOP_SECONDS))}

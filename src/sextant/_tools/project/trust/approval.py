@@ -102,7 +102,7 @@ class Approver:
         return self._is_approved(self._digest(concern))
 
     async def decide(self, concerns: Sequence[Concern]) -> None:
-        """Name each concern that is new, and return if the objects may be applied.
+        """Print the new concerns, and ask for approval of those that need it.
 
         Raises:
             UnapprovedError: the user has said no, or cannot be asked.
@@ -136,7 +136,7 @@ class Approver:
         return f"answer once at a terminal, or add {self.trust.yes_flag}"
 
     def remember(self, concern: Concern) -> None:
-        """Record an approval of what the user has made."""
+        """Record a concern as approved without asking, for an object that the user has made."""
         self._record({self._digest(concern): describe(concern.obj)})
 
     def _record(self, names: dict[str, str]) -> None:

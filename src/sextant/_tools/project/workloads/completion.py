@@ -100,7 +100,7 @@ def restart_notes(translation: Translation, objects: Sequence[JSONObject], node:
 
 
 def _ask_for_docker_network(template: JSONObject) -> None:
-    """Ask the node for Docker's name server, and for no connections to a server that is ready."""
+    """Annotate a pod template to get Docker's name server, and TCP probes that stop once the server is ready."""
     annotations = workloads.section(template, "metadata", "annotations")
     if not template["spec"].get("hostNetwork"):
         annotations[docker_annotations.DOCKER_RESOLVER] = "true"

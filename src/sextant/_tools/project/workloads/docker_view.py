@@ -21,7 +21,7 @@ _EXPOSED_PORT = re.compile(r"([0-9]{1,5})(/[a-z]+)?")
 
 
 def is_wanted(services: Iterable[Service], boundary: Boundary) -> bool:
-    """Whether a service of the project gets the view."""
+    """Whether a service needs the Docker view: it mounts the machine's Docker socket, which is not allowed."""
     mounts = (mount for service in services for mount in service.model.get("HostConfig.Mounts", ()))
     sources = (Path(mount.get("Source")) for mount in mounts if mount.get("Type") == "bind")
     return any(is_replaced_socket(source, boundary) for source in sources) and not allowed_engine_socket(boundary)

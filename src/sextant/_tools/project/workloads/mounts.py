@@ -271,7 +271,7 @@ class Mounter:
             self._warnings.append(ComposeWarning(f"{kind[:-1]} {key}: ignoring {', '.join(hints)}"))
 
     def _take_owner(self, service: Service, kind: str, file: Part, target: str) -> None:
-        """Ask the node to give a secret or config its owner."""
+        """Annotate the pod with the owner of a secret or config, or refuse an owner that cannot be given."""
         if not (file.model.keys_of("UID") or file.model.keys_of("GID")):
             return
         ids = [file.take_field(field, "0") for field in ("UID", "GID")]
@@ -300,7 +300,7 @@ def _file_volume(target: str) -> str:
 
 
 def _take_bind_options(mount: _Mount) -> bool:
-    """Return whether the source of a bind mount may be created."""
+    """Mark a bind mount's options as read, and return whether its source may be created."""
     return bool(mount.take_field("BindOptions.CreateMountpoint", default=True))
 
 

@@ -90,7 +90,7 @@ class Service:
         self.warnings.append(ComposeWarning(f"service {self.key}: {text}", self.key, keys))
 
     def refuse(self, problem: str, key: str, outside: Path | None = None) -> None:
-        """Note that it cannot get what its ``key`` demands."""
+        """Record that the service cannot get what its ``key`` demands."""
         self.unmet.append(Unmet(self.key, key, problem, outside))
 
     def refuse_omissions(self, omissions: Iterable[Omission]) -> None:

@@ -156,7 +156,7 @@ class _Translator:
         return result
 
     def _settle_networks(self, service: Service) -> None:
-        """Settle the keys of a service's networks that NetworkPolicies do not express."""
+        """Refuse or warn of the keys of a service's networks that NetworkPolicies do not express."""
         for key in service.model.get(ENDPOINTS, ()):
             unread = dict(self._model.document["networks"][key])
             name = unread.pop("name")
@@ -334,7 +334,7 @@ def _announcement(workload: JSONObject) -> dict[str, str]:
 
 
 def _main_first(service: Service) -> tuple[bool, ...]:
-    """Sort first the services that publish a port, among those the web servers, and among those the built ones."""
+    """Return a sort key that puts the main service first: one that publishes a port, is a web server and is built."""
     ports = [port.get("Port") for port in service.model.get("HostConfig.PortBindings", ())]
     is_web_server = service.name in FRONT_ENDS or _HTTP_PORT in ports
     return not ports, not is_web_server, "build" not in service.unread

@@ -143,7 +143,7 @@ def _random_fields(manifest: ChartManifest) -> Iterator[_RandomField]:
 
 
 def _refers_to(value: str, name: str) -> bool:
-    """Whether one is a whole part of the other, as in ``//db-x7k2-headless`` and ``db-x7k2``."""
+    """Whether the shorter text occurs in the longer between separators, as ``db-x7k2`` in ``//db-x7k2-headless``."""
     shorter, longer = sorted((value, name), key=len)
     return re.search(rf"(?<![^/_-]){re.escape(shorter)}(?![^/_-])", longer) is not None
 

@@ -4,7 +4,7 @@ Each chart becomes a sequence: its definitions and namespaces, its ``pre-`` hook
 hooks. A task, which is a hook that is a Job or a Pod, holds back all that follows it. Nothing else does, as in Helm
 without ``--wait``: an application may not become ready before a ``post-install`` hook has migrated its database.
 
-There is no release to tell which tasks have run. So a completed task stays until the whole deployment has succeeded,
+No Helm release records which tasks have run. So a completed task stays until the whole deployment has succeeded,
 and another attempt does not repeat it. Later deployments are upgrades.
 """
 
@@ -105,7 +105,10 @@ class Hooks:
 
 
 def _due_events(hook: JSONObject, *, is_upgrade: bool) -> list[str]:
-    """Return when a hook is applied. In an upgrade, a mere install hook is kept up to date, unless it is gone."""
+    """Return the events at which a hook is applied.
+
+    In an upgrade, a hook that is only for installations is applied again, unless its policy has deleted it.
+    """
     events = hook_events(hook)
     upgrades: list[str] = [event for event in ("pre-upgrade", "post-upgrade") if event in events]
     is_gone = is_hook_task(hook) and "hook-succeeded" in delete_policies(hook)

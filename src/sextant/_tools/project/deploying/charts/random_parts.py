@@ -85,7 +85,10 @@ def fields_of(obj: JSONObject) -> dict[str, Field]:
 
 
 def _strings(parent: Any, path: str) -> Iterator[tuple[str, Any, str | int]]:
-    """Walk all but annotations, where charts put checksums and what is meant to restart their pods."""
+    """Yield the path, the parent and the key of each string below ``parent``.
+
+    Annotations are skipped: charts put checksums there, and values that are meant to restart their pods.
+    """
     for key, value in parent.items() if isinstance(parent, dict) else enumerate(parent):
         step = value.get("name", key) if isinstance(parent, list) and isinstance(value, dict) else key
         if isinstance(value, str):

@@ -155,7 +155,10 @@ class Package:
         return any(not self.folder.has(name) for name in re.findall(r"--env-file[= ](\S+)", command))
 
     def _by_script(self, name: str, *, needs_build: bool) -> Start:
-        """Start a script; a plain ``node FILE`` directly, which saves the package manager's start at each restart."""
+        """Return how to start a script.
+
+        A plain ``node FILE`` runs directly, which saves the package manager's start.
+        """
         if re.fullmatch(r"node( [\w./=-]+)+", self.scripts[name]) and f"pre{name}" not in self.scripts:
             return Start(command=tuple(shlex.split(self.scripts[name])), needs_build=needs_build)
         return Start(name, needs_build=needs_build)
