@@ -57,7 +57,10 @@ def read_activity(snapshot: Snapshot, now: float) -> dict[ObjectRef, Activity]:
 
 
 def lasting(earlier: Mapping[ObjectRef, Activity], later: Mapping[ObjectRef, Activity]) -> dict[ObjectRef, Activity]:
-    """Keep what two readings share. A busy server has waiting clients and ended processes too, but only briefly."""
+    """Return the activity that two readings share.
+
+    A busy server has waiting clients and ended processes too, but only briefly.
+    """
     found = {}
     for pod, now in later.items():
         before = earlier.get(pod, Activity())

@@ -301,7 +301,10 @@ class App:
         return kubectl(verb if verb in ("logs", "exec") else "delete", self.pods[0])
 
     def _command_beside_dev(self, verb: str) -> str:
-        """Return what does the work of a ``verb`` on workloads. ``compose up`` would replace them with containers."""
+        """Return the command that does Compose's ``verb`` for a workload of ``dev``.
+
+        ``compose up`` would replace the workloads with containers.
+        """
         name = shlex.quote(str(self))
         if verb.endswith("--force-recreate"):
             return f"sextant compose down {name}; sextant dev --once"
@@ -341,12 +344,12 @@ def by_pod(snapshot: Snapshot) -> dict[ObjectRef, App]:
 
 
 def written_services(snapshot: Snapshot) -> list[JSONObject]:
-    """Return the Services that someone has written. Those made of a Compose file have no faults of their own."""
+    """Return the Services that were not generated from a Compose file. Generated ones have no faults of their own."""
     return [service for service in snapshot.all("Service") if ObjectRef.of(service) not in snapshot.derived(owners)]
 
 
 def owners(snapshot: Snapshot) -> dict[ObjectRef, App]:
-    """Map the objects that were made of a Compose service or a Docker container to it."""
+    """Map each object that was made from a Compose service or a Docker container to that app."""
     return {
         ref: app
         for app in apps(snapshot)

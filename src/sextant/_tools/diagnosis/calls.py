@@ -254,7 +254,11 @@ def is_working(snapshot: Snapshot, pod: JSONObject) -> bool:
 
 
 def logged_failure(snapshot: Snapshot, call: Call) -> tuple[Evidence, ...]:
-    """Return the failed flow of a call; without flows, a line that names its host, or any if there is no other."""
+    """Return the evidence that a call has failed.
+
+    That is its failed flow or, without flows, a log line that names its host. If the pod calls nothing else, any failed
+    connection in its log counts.
+    """
     if call.flow or is_recorded(snapshot, call.pod):
         return (describe(snapshot, call.flow),) if call.flow else ()
     names = LOOPBACK if call.host in LOOPBACK else (call.host,)

@@ -148,7 +148,7 @@ def _is_suspect(snapshot: Snapshot, finding: Finding, change: Change) -> bool:
 
 
 def _without_bookkeeping(change: Change) -> Change:
-    """Leave out the fields that ``sextant dev`` sets for itself."""
+    """Return the change without the fields that ``sextant dev`` sets for itself."""
     fields = (field for field in change.fields if not _BOOKKEEPING.search(field.path))
     if change.manager == "sextant-dev":
         fields = (field for field in fields if not _INSTRUMENTATION.search(field.path))
@@ -206,7 +206,10 @@ def _is_rollout(change: Change) -> bool:
 
 
 def _is_telling(change: Change, created: float) -> bool:
-    """Whether a change may matter. Installing an application is none, nor is a new label on what it uses."""
+    """Whether a change may explain a failure.
+
+    Installing the application does not, nor does a new label on what it uses.
+    """
     if change.operation == "create":
         return change.unix_time > created + 2 and change.kind not in _WORKLOADS
     if _ends_instrumentation(change):
@@ -241,7 +244,10 @@ def _changes_by_object(snapshot: Snapshot) -> dict[ObjectRef, list[Change]]:
 
 
 def _as_written(field: FieldChange) -> FieldChange:
-    """Show a definition's lists, which are stored as JSON text: ports and volumes in short syntax, if that differs."""
+    """Return a change to a definition's list, which is stored as JSON text, in the Compose file's syntax.
+
+    Ports and volumes are shown in short syntax, if that differs.
+    """
     try:
         old, new = (msgspec.json.decode(text or "[]", type=list[Any]) for text in (field.old, field.new))
     except msgspec.DecodeError:  # it is no list, or was cut off

@@ -225,7 +225,10 @@ class _Reader:
             reveal(pods, configs)
 
     async def _read_time(self) -> None:
-        """Take the API server's time if that is ahead, as in a simulation: new objects' ages would be negative."""
+        """Advance the snapshot's time to the API server's, if that is ahead.
+
+        In a simulation, new objects' ages would otherwise be negative.
+        """
         response = await self._client.request("GET", "/version")
         if date := parsedate_tz(response.headers.get("date") or ""):
             self._base = replace(self._base, now=max(self._base.now, mktime_tz(date)))
@@ -259,7 +262,7 @@ class _Reader:
         self._base = replace(self._base, sockets=sockets)
 
     async def read_activity(self) -> None:
-        """Read what the local pods are doing; twice if that looks odd, to tell what lasts from what passes."""
+        """Read what the local pods are doing. If that looks odd, read again to see whether it lasts."""
         snapshot = self.snapshot()
         found = await asyncio.to_thread(read_activity, snapshot, self._client.clock.now())
         if any(one.waiting or any(process.fate for process in one.processes) for one in found.values()):
@@ -402,7 +405,10 @@ def _key(resource: ResourceType) -> str:
 
 
 def _trimmed(resource: ResourceType, obj: JSONObject) -> JSONObject:
-    """Add the kind, and drop what is large or secret. Of a Secret's value only a mark for stray characters is kept."""
+    """Return an object with its kind, and without what is large or secret.
+
+    Of a Secret's value only a mark for stray characters is kept.
+    """
     metadata = obj["metadata"]
     for entry in metadata.get("managedFields") or ():
         entry["fieldsV1"] = {"f:data": {}} if "f:data" in (entry.get("fieldsV1") or ()) else {}

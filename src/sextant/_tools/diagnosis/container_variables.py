@@ -53,7 +53,7 @@ def reveal(pods: Iterable[JSONObject], configs: Mapping[str, JSONMapping]) -> No
 
 
 def _reveal_variables(container: JSONObject, config: JSONMapping) -> None:
-    """Fill in the values. One that is unknown gets an empty ``valueFrom``, so that no rule judges it."""
+    """Fill in a container's hidden variables. An unknown one gets an empty ``valueFrom``, so that no rule judges it."""
     known = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
     for entry in container.get("env") or ():
         if entry.get("value") != HIDDEN_VALUE:
@@ -81,7 +81,10 @@ def _reveal_health_check(pod: JSONObject, config: JSONMapping) -> None:
 
 
 def _with_recorded_end(shown: Sequence[str], recorded: Sequence[str]) -> list[str]:
-    """Replace the last words with the recorded ones. Only one of the two has a shell, or a blank entrypoint."""
+    """Return the ``shown`` command with its last words replaced by the ``recorded`` ones.
+
+    Only one of the two has a shell, or a blank entrypoint.
+    """
     count = min(len(shown), len(recorded))
     return [*shown[: len(shown) - count], *recorded[len(recorded) - count :]]
 

@@ -295,7 +295,7 @@ def _about_url(snapshot: Snapshot, nodes: list[_Node], url: URL) -> list[_Node]:
 
 
 def _failures_of_path(snapshot: Snapshot, services: set[ObjectRef], url: URL) -> Iterator[_Node]:
-    """Yield the access logs' failures of the very path that is asked about, which need no repetition."""
+    """Yield a finding for the URL's own path if an access log shows it failing, even once."""
     for log in snapshot.derived(logged_error.container_logs):
         for route in (*log.analysis.failing_routes, *log.analysis.refused_routes):
             if route_of(route.path) == route_of(url.path):

@@ -84,7 +84,10 @@ class Fact:
 
     @property
     def gist(self) -> str:
-        """The words that a finding has if it tells the same; none for a fact that is no news beside any finding."""
+        """The words by which a finding is known to state this fact already.
+
+        There are none for a fact that adds nothing to any finding.
+        """
         return self._gist
 
 

@@ -39,7 +39,10 @@ def flows_of(snapshot: Snapshot, pod: JSONObject) -> list[Flow]:
 
 
 def is_recorded(snapshot: Snapshot, pod: JSONObject) -> bool:
-    """Whether the flows have all failures of a pod. Unanswered DNS hides names."""
+    """Whether the recorded flows can be trusted to show all of a pod's failed connections.
+
+    They cannot if DNS does not answer, since the names are then unknown.
+    """
     if meta.uid(pod) not in snapshot.derived(_complete):
         return False
     dns = {flow.outcome for flow in flows_of(snapshot, pod) if flow.port == DNS_PORT}
@@ -127,7 +130,10 @@ def _failures(snapshot: Snapshot, pod: JSONObject) -> Iterator[Flow]:
 
 
 def _possible_callers(snapshot: Snapshot, pod: JSONObject) -> list[Container]:
-    """Return the running containers. Flows are a whole pod's, so beside a main one that works, silence says nothing."""
+    """Return the running containers that may have made a failed call.
+
+    Flows are recorded for a whole pod. If its main container works, only the containers that log trouble count.
+    """
     logs = [(one, analysis_of(snapshot, one)) for one in containers(pod) if one.running and one.name != "istio-proxy"]
     works = any(one.spec is pod["spec"]["containers"][0] and log.shows_work() for one, log in logs)
     return [one for one, log in logs if not works or log.errors or log.failing_routes]

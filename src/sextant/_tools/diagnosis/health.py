@@ -12,7 +12,10 @@ _KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 
 
 def workload_health(snapshot: Snapshot, rules: Sequence[Rule] = ()) -> Iterator[tuple[ObjectRef, bool]]:
-    """Yield running workloads and whether they are healthy. One without findings whose log was not read is left out."""
+    """Yield each running workload and whether it is healthy.
+
+    One without findings is left out if its log was not read.
+    """
     examined: dict[ObjectRef, bool] = {}
     for pod, *_ in snapshot.derived(replica_groups):
         read = {tail.container for tail in snapshot.logs_of(pod)}

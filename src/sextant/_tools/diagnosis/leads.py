@@ -153,14 +153,14 @@ def _restarts(snapshot: Snapshot, *, is_brief: bool) -> Iterator[Finding]:
 
 
 def _may_have_waited(snapshot: Snapshot, container: Container, *, is_brief: bool) -> bool:
-    """Whether a short run may have ended for want of a server. One whose pod has called nobody has not."""
+    """Whether a short run may have ended because a server was not up yet. Not if its pod has called nobody."""
     if not is_recorded(snapshot, container.pod):
         return is_brief
     return bool(flows_of(snapshot, container.pod)) or not container.last_exit.get("exitCode")
 
 
 def _is_spare_port(snapshot: Snapshot, note: Finding) -> bool:
-    """Whether a service's closed port is no mistake in ``ports``: it publishes all its open ones, or none."""
+    """Whether a note about a closed port is harmless, as the service publishes all its open ports, or none."""
     service = snapshot.derived(owners).get(note.object)
     if not service or not service.listening.reachable:
         return False
@@ -214,7 +214,7 @@ def _throttled(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _is_routine_refusal(snapshot: Snapshot, log: logged_error.ContainerLog, route: FailingRoute) -> bool:
-    """Whether a server that works refuses such requests too: some of a route's, bad input, or strangers'."""
+    """Whether a route's client errors are normal for a working server: occasional, for bad input, or to strangers."""
     if log.analysis.has_served(route):
         return not compare(log.replicas, route).differs
     if route.status in _CLIENTS_MISTAKES and log.analysis.successes:

@@ -12,7 +12,7 @@ _STATED_AGE = re.compile(r", last \d+ \w+ ago$")
 
 
 def with_age(snapshot: Snapshot, evidence: tuple[Evidence, ...]) -> tuple[Evidence, ...]:
-    """Follow the first line that is quoted from a running container with its age, unless the rule has stated one."""
+    """Return the evidence with the age of the first line quoted from a running container, unless it states one."""
     if any(one.source == "status" and _STATED_AGE.search(one.text) for one in evidence):
         return evidence
     for end, quote in enumerate(evidence, 1):

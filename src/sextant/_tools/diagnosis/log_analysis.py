@@ -133,7 +133,7 @@ def analyze(records: Sequence[Record], run: Run) -> LogAnalysis:
 
 
 def _with_reason_first(errors: list[LoggedError]) -> list[LoggedError]:
-    """Give the first place and its verdict to the error that explains the gravest one, if that only is its result."""
+    """Move an error to the front if the gravest one is only its result. It takes over that one's verdict."""
     if not errors or errors[0].verdict not in TROUBLE or key_line([errors[0].message])[1]:
         return errors
     first, *others = errors
@@ -157,7 +157,10 @@ _RANKS: dict[Verdict, int] = {"fails-requests": 0, "repeated": 1, "final": 2, "i
 
 
 def _with_probes_marked(records: Sequence[Record], run: Run) -> Iterator[Record]:
-    """Mark scrapes, and tell probes by their path if the container has some and its log does not name their agent."""
+    """Yield the records with metric scrapes and health checks marked as probes.
+
+    A probe is told by its path if the container has probes and its log does not name their user agent.
+    """
     names_agent = any("kube-probe" in record.excerpt[0] for record in records if record.request)
     is_guessed = not names_agent and (run.may_log_in or run.probe_paths)
     for record in records:
@@ -214,7 +217,7 @@ class _Log:
 
     @cached_property
     def _work(self) -> list[str]:
-        """The fingerprints of the records that recur as a program works, in whatever words; "" for the others."""
+        """For each record, its fingerprint if it recurs as a sign of work, or else ""."""
         keys = ["" if one.is_failure or one.request or one.level == "warning" else one.message for one in self._records]
         keys = list(map(fingerprint, keys))
         recurring = (key for key, count in Counter(keys).items() if count >= REPETITIONS)
@@ -327,7 +330,10 @@ class _Log:
         return self._verdict_by_repetition(indexes)
 
     def _verdict_by_repetition(self, indexes: list[int]) -> tuple[Verdict, str]:
-        """Weigh an error that nothing excuses. One that has stopped counts only if it seems to have ended the work."""
+        """Return the verdict on an error that nothing excuses, by how it repeats.
+
+        One that has stopped counts only if it seems to have ended the work.
+        """
         last = self._records[indexes[-1]]
         times = self._times(indexes)
         if len(indexes) < REPETITIONS:
@@ -349,7 +355,7 @@ class _Log:
         return self._run.now - self._records[index].time > _QUIET_SECONDS and sum(self.is_success[index:]) >= 10
 
     def _shuts_out(self, message: str, refused: list[Request]) -> bool:
-        """Whether the program's list of trusted origins has refused every request to a route."""
+        """Whether the error is about trusted origins, and every request to the refused route has failed."""
         requests = self._routes.get((refused[-1].method, route_of(refused[-1].path)), ())
         return "trusted origins" in message and all(request.status >= 400 for request, _ in requests)
 
@@ -396,7 +402,10 @@ class _Log:
                 yield self._route(last, [True] * len(last))
 
     def _verdict_of_own_resource(self, indexes: list[int], refused: list[Request]) -> tuple[Verdict, str]:
-        """Weigh an error of the program's own files. Other requests' success does not excuse it; only its end does."""
+        """Return the verdict on an error about the program's own files.
+
+        Other requests' success does not excuse it; only its end does.
+        """
         routes = (self._routes.get((request.method, route_of(request.path))) for request in refused)
         is_still_refused = any(requests[-1][0].status >= 400 for requests in routes if requests)
         if not is_still_refused and (reason := self._has_ended(indexes)):
@@ -408,7 +417,10 @@ class _Log:
         )
 
     def _serves_regardless(self, indexes: list[int]) -> str:
-        """Recognize an error beside which requests go on succeeding, and none fails. Static files prove no work."""
+        """Return an excuse for an error if requests go on succeeding and none fails, or "".
+
+        Requests for static files prove no work.
+        """
         since = self._records[indexes[0] :]
         served = [one.time for one in since if one.request and _is_success(one) and not _is_served_asset(one)]
         last = self._records[indexes[-1]]
@@ -453,7 +465,7 @@ class _Log:
         return "it is about a connection, and has not recurred for over a minute" if is_over else ""
 
     def _follows_probe(self, indexes: list[int]) -> str:
-        """Recognize a server's complaint about its own health check, which comes once in each period."""
+        """Return an excuse for an error that comes at the pace of the container's probe, or ""."""
         times = self._times(indexes)
         periods = self._run.probe_periods
         message = self._records[indexes[-1]].message
@@ -472,12 +484,15 @@ class _Log:
         return "it comes at the pace of the container's probes, which pass" if is_their_sum else ""
 
     def _refuses_probe(self, indexes: list[int]) -> str:
-        """Recognize such a complaint by its user or database: on a busy machine, checks keep no pace."""
+        """Return an excuse for an error that names the probe's user or database, or "".
+
+        On a busy machine, probes keep no pace by which to recognize them.
+        """
         is_probes = self._records[indexes[-1]].message.endswith(self._run.probe_refusals)
         return "it is about the login of the container's probe, which passes" if is_probes else ""
 
     def _is_outweighed(self, indexes: list[int]) -> str:
-        """Recognize an error that may be a failed operation, but is outnumbered by those that succeed."""
+        """Return an excuse for an error that successful operations outnumber, or ""."""
         last = self._records[indexes[-1]]
         successes = sum(self.is_success[indexes[0] :])
         work = max(successes, steady := self._steady_work(indexes[0]))
@@ -505,7 +520,7 @@ class _Log:
         return max(Counter(filter(None, self._work[start:])).values(), default=0)
 
     def _is_overcome(self, indexes: list[int]) -> str:
-        """Recognize an error that is followed, each time, by a retry that succeeds or by a new connection."""
+        """Return an excuse for an error that a successful retry or a new connection follows each time, or ""."""
         last = self._records[indexes[-1]]
         needed = max(len(indexes) - 1, 1)
         sequels = [slice(index + 1, index + 1 + REPETITIONS) for index in indexes]

@@ -112,7 +112,7 @@ class _RunLog:
             raise
 
     async def read_if_quick(self, options: Sequence[tuple[str, str]], limit: int = _MAX_BYTES) -> bytes:
-        """Read a part that only helps to choose among the lines; nothing if that fails."""
+        """Read an optional part of the log with a short timeout. Return nothing if that fails."""
         try:
             return await replace(self, seconds=min(self.seconds, SHORT_SECONDS)).read(options, limit)
         except TimeoutError, StatusError, TransportError:

@@ -73,7 +73,10 @@ def _patterns(snapshot: Snapshot, quoted: list[Container]) -> list[re.Pattern[st
 
 
 def _pattern(secret: str, names: set[str]) -> str:
-    """Match a distinctive secret anywhere, a simple one as a word, and one with another meaning after "password"."""
+    """Return the regular expression that finds a secret in text.
+
+    A distinctive secret matches anywhere, a simple one as a word, and one with another meaning only after "password".
+    """
     literal = re.escape(secret)
     is_simple = len(secret) < _SHORTEST_VALUE or all(one.islower() or one in "-_./" for one in secret)
     if not is_simple:

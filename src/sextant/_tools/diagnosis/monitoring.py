@@ -88,7 +88,7 @@ async def read_spans(url: str, clock: Clock) -> tuple[FailingSpan, ...]:
 
 
 async def read_cluster_spans(client: RestClient) -> tuple[FailingSpan, ...]:
-    """Return what ``read_spans`` does, from the cluster's own explorer and with the rights of the client's user."""
+    """Return the failing spans, as ``read_spans`` does, from the cluster's explorer and with the client's rights."""
 
     async def get(target: str) -> Any:
         return (await search(client, "jaeger", target=target))["data"]
@@ -119,7 +119,10 @@ async def read_failing_routes(client: RestClient, namespace: str) -> tuple[Faili
 
 
 async def _has_recovered(client: RestClient, route: FailingOperation) -> bool:
-    """Judge by the requests of each second. Their order in it is unknown, so its failures count as the latest."""
+    """Whether a route has failed and works again, going by the request counts of each second.
+
+    The order within a second is unknown, so its failures count as the latest.
+    """
     selection = {"namespace": route.namespace, "service": route.service, "operation": route.name}
     answer = await search(client, "rates", lookback=f"{_LOOKBACK_SECONDS}s", step=1, **selection)
     failures: list[bool] = []

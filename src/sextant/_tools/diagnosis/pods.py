@@ -162,7 +162,7 @@ def workload(snapshot: Snapshot, obj: JSONObject) -> ObjectRef:
 
 
 def _is_service(owner: ObjectRef) -> bool:
-    """Whether it is what stands for a Compose service of containers."""
+    """Whether an owner is a core Service, which stands for a Compose service that runs as containers."""
     return (owner.kind, owner.group) == ("Service", "")
 
 

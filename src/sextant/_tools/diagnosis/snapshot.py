@@ -363,7 +363,10 @@ class Snapshot:
         return self._owned.get(ObjectRef.of(owner), ())
 
     def owned_of_kind(self, owner: JSONObject, kind: str) -> list[JSONObject]:
-        """Return those of a built-in kind. Anything may name a controller, as a ConfigMap that is to go with a Job."""
+        """Return the objects of a built-in kind whose controller is ``owner``.
+
+        Any kind may name a controller, such as a ConfigMap that is to go with a Job.
+        """
         return [obj for obj in self.owned_by(owner) if _is_built_in(ObjectRef.of(obj), kind)]
 
     def pods_among(self, refs: Iterable[ObjectRef | None]) -> list[JSONObject]:

@@ -53,7 +53,10 @@ class Destination:
 
 
 def follow(snapshot: Snapshot, url: URL) -> Destination:
-    """Try routes that name the host, then Services by name, address or published port, then routes for any host."""
+    """Return where a request for the URL leads.
+
+    Routes that name the host come first, then Services by name, address or published port, then routes for any host.
+    """
     known = [route for route in snapshot.derived(routes) if snapshot.namespace in ("", meta.namespace(route.owner))]
     exposed = [
         route for route in known if route.owner["kind"] != "VirtualService" or route.owner["spec"].get("gateways")

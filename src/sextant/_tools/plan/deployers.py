@@ -12,7 +12,7 @@ _DEPLOYERS = {
 
 
 def not_rendered(ref: ObjectRef) -> Unchecked | None:
-    """Say so if an object deploys others from a repository, which may have changed even if the object has not."""
+    """Return a gap if an object deploys others from a repository, which may have changed even if the object has not."""
     if (ref.group, ref.kind) not in _DEPLOYERS:
         return None
     return Unchecked(f"what {ref.kind}s deploy", "what it deploys was not rendered; --gitops does that", ref)

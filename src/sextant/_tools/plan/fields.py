@@ -144,7 +144,10 @@ def described(write: Write) -> list[str]:
 
 
 def _rank(field: FieldChange) -> int:
-    """Order an object's fields, of which only the first are shown: what it runs first, its metadata last."""
+    """Return a field's rank for display: what the object runs comes first, and its metadata last.
+
+    Only the first fields are shown.
+    """
     if field.path.endswith("].image"):
         return 0
     if field.path.endswith(("].command", "].args")):

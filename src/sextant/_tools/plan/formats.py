@@ -125,7 +125,7 @@ def as_markdown(report: Report) -> str:
 
 
 def _open_lines(lines: Sequence[str]) -> int:
-    """Return how many lines of the changes are not folded away. No object with a remark is."""
+    """Return how many lines of the changes stay outside the fold. They include every object with a remark."""
     last_remark = max((number for number, line in enumerate(lines) if _REMARK.match(line)), default=-1)
     later_objects = (number for number, line in enumerate(lines) if number > last_remark and not line.startswith(" "))
     return max(_MAX_OPEN_LINES, next(later_objects, len(lines)))
@@ -206,7 +206,10 @@ def _items(whole: Report) -> dict[str, list[Item]]:
 
 
 def _without_standing(report: Report) -> Report:
-    """Leave out what the change does not cause. An unseen resource that matters to it is among its gaps."""
+    """Return the report without the standing limits and the old problems of untouched objects.
+
+    An unseen resource that matters to the change is among its gaps.
+    """
     hidden = {*report.standing, *(gap.reason for gap in report.not_checked)}
     concerned = {write.object for write in report.changes} | {restart.object for restart in report.restarts}
     has_change = report.changes or report.not_checked
@@ -414,7 +417,7 @@ def _write_groups(report: Report) -> list[list[Write]]:
 
 
 def _content(write: Write) -> Hashable:
-    """Return what is equal for objects that get the same change. With fields unknown or masked, none is assumed to."""
+    """Return a key that is equal for objects with the same change. One with unknown or masked fields has its own."""
     fields = [field for field in write.fields if not fields_module.is_version_label(field)]
     is_known = fields and not write.truncated and not any(field.concealed for field in fields)
     is_alike = is_known and not write.predecessor

@@ -35,7 +35,7 @@ class Skipped:
 
 
 def copyable(snapshot: Snapshot) -> Snapshot:
-    """Return the snapshot with gaps in place of such objects, which a file of 0.2.0 may hold."""
+    """Return the snapshot with gaps in place of the objects that cannot be copied, which a file of 0.2.0 may hold."""
     skipped = Skipped()
     objects = {resource: skipped.sift(resource, found) for resource, found in snapshot.objects.items()}
     gaps = skipped.gaps()

@@ -262,7 +262,7 @@ class _Reader:
                 return items
 
     def _show_progress(self) -> None:
-        """Report at most once a second, since each report is a line in the log of a CI job."""
+        """Report how many objects were read, at most once a second: each report is a line in the log of a CI job."""
         if (now := self._client.clock.monotonic()) >= self._next_progress:
             self._next_progress = now + 1
             noun = "object" if self._total == 1 else "objects"

@@ -28,7 +28,7 @@ def has_base_image(app: App) -> bool:
 
 
 def is_finished_task(app: App | None) -> bool:
-    """Whether it has ended with code 0, and its name or command says that it is meant to."""
+    """Whether the app has exited with code 0, and its name or command shows it to be a one-off task."""
     if not app or app.is_stopped or app.container.terminated.get("exitCode") != 0:
         return False
     return bool(_TASK.search(" ".join((str(app), *app.words[-2:])))) and not why_it_ends(app)

@@ -177,7 +177,7 @@ def _refusal(app: App, failure: Failure) -> Iterator[Finding]:
 
 
 def _silent_client(server: App, failure: Failure) -> Iterator[Finding]:
-    """Explain a refusal that only the database logs by the settings of its one client."""
+    """Explain a refused login that only the database logs, from the settings of its only client."""
     clients = [one for one in server.others if any(call.host in server.hosts for call in own_calls(one))]
     if not REFUSED_USER.search(failure.text) or len(clients) != 1 or failure.says(r"@'(localhost|127\.)"):
         return

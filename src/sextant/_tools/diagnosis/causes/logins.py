@@ -30,7 +30,10 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _forgotten(app: App) -> Finding | None:
-    """Report logins that never last. A single one may have been followed by another client's request."""
+    """Report a session that is lost after each login.
+
+    A single case is only a note: the refused request may have been another client's.
+    """
     lost = analysis_of(app.snapshot, app.container).lost_logins
     if not lost:
         return None

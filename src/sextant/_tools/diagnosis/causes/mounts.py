@@ -86,7 +86,7 @@ def deeper_paths(app: App, mount: Mount, path: str) -> list[str]:
 
 
 def script_names(failure: Failure) -> set[str]:
-    """Return the names of the files that a message may be about, if it is a script's."""
+    """Return the base names of the scripts that an error message may be about."""
     words = [*re.findall(r"^\S+(?=: )", failure.text), *failure.paths]
     if failure.kind == "line-ends":
         words += command_line(failure.app.container).split()
@@ -193,7 +193,10 @@ def _user(app: App) -> str:
 
 
 def _never_written(app: App, failure: Failure) -> Iterator[Finding]:
-    """Explain a failed clean-up. A program removes files of its own making, which no mount has hidden."""
+    """Explain a failure to remove or move a missing file.
+
+    A program removes files of its own making, so no mount has hidden this one.
+    """
     if not failure.says(_REMOVAL):
         return
     for mount, path in _absent_paths(failure):
@@ -213,7 +216,10 @@ def _in_subfolder(app: App, failure: Failure) -> Iterator[Finding]:
 
 
 def _lost_upload(app: App, failure: Failure) -> Iterator[Finding]:
-    """Explain a failed look at an uploaded file. A failed ``open`` may as well be a write to a missing folder."""
+    """Explain a failed ``stat`` of an uploaded file that was on no volume.
+
+    A failed ``open`` does not count: it may as well be a write to a missing folder.
+    """
     if failure.kind != "file" or not failure.says(r"\bl?stat\b"):
         return
     for path in failure.paths:

@@ -58,7 +58,10 @@ def notes(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _unserved_targets(app: App) -> list[int | str]:
-    """Return the ports that it publishes or is probed at, unless one works: the others are often for tests or tools."""
+    """Return the published or probed ports on which the app cannot be reached.
+
+    If one published port works, none is returned: the others are often for tests or tools.
+    """
     probed = (app.container.probe("readiness").get("tcpSocket") or {}).get("port")
     if probed and app.is_docker and not app.container.status.get("ready"):
         return [] if probed in app.listening.reachable else [probed]

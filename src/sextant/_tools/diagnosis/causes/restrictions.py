@@ -16,7 +16,10 @@ _LAST_LINES = 10
 
 
 def lacking_approval(app: App, failure: Failure) -> Iterator[Finding]:
-    """Look at the last lines of the log too, as a script usually ends with a message of its own."""
+    """Explain a failure by a privilege that a service has lost through an unapproved writable bind mount.
+
+    The last lines of the log are searched too, as a script usually ends with a message of its own.
+    """
     writable = [mount for mount in app.mounts if mount.host_path and not mount.is_read_only]
     if not (app.is_compose and writable) or annotation(app.container.pod, UNRESTRICTED_FOLDERS):
         return

@@ -87,7 +87,7 @@ def _meets(app: App, goal: str) -> bool:
 
 
 def _unmeetable(waiting: App, server: App, goal: str) -> Finding | None:
-    """Explain why a wait for a service that works has failed."""
+    """Explain a ``depends_on`` condition that a running service does not meet."""
     snapshot = server.snapshot
     pod = server.container.pod
     ready = snapshot.age((condition(pod, "Ready", "True") or {}).get("lastTransitionTime"))

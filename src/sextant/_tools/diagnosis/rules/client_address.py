@@ -39,7 +39,7 @@ def _advertised(failed: FailedCall) -> Finding | None:
 
 
 def _loopback(failed: FailedCall) -> Finding | None:
-    """Report localhost only if the port is another app's, or exists only on the machine."""
+    """Explain a call to localhost whose port is another app's, or exists only on the machine."""
     client = failed.client
     call = failed.call
     is_own = client.listens_on(call.port) or (client.declares(call.port) and not client.container.is_store)
@@ -105,7 +105,7 @@ def _dead_address(failed: FailedCall) -> Finding | None:
 
 
 def _is_listed(snapshot: Snapshot, address: str) -> bool:
-    """Whether all that could have the address was read."""
+    """Whether every Service and pod that could have the address was read."""
     networks = {service["spec"].get("clusterIP", "").rsplit(".", 2)[0] for service in snapshot.all("Service")}
     return snapshot.has_read("Service") and (snapshot.has_read("Pod") or address.rsplit(".", 2)[0] in networks)
 

@@ -136,7 +136,10 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
 
 
 def is_conclusive(snapshot: Snapshot, container: Container, signature: Signature) -> bool:
-    """Whether the usual remedy may apply. Flows know better about calls, and a migration needs no migration."""
+    """Whether the usual remedy for a well-known error may apply.
+
+    It does not for a network error if flows were recorded, nor for a missing table in a failed migration.
+    """
     if signature.name == "network":
         return not is_recorded(snapshot, container.pod) or signature is PROXY_LOOKUP_FAILURE
     app = snapshot.derived(by_pod).get(ObjectRef.of(container.pod))

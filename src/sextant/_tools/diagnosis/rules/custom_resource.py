@@ -75,7 +75,7 @@ def _stale(obj: JSONObject, status: JSONObject, conditions: list[JSONObject]) ->
 
 
 def _failed_run(obj: JSONObject, failed: JSONObject) -> Finding:
-    """Report a run that has ended, such as a PipelineRun. It is history, so it shows only when it is asked about."""
+    """Report a failed run, such as a PipelineRun. It is history, so it shows only when it is asked about."""
     ref = ObjectRef.of(obj)
     cause = f"the {ref.kind} has failed: {shorten(str(failed.get('message') or failed.get('reason')))}"
     step = f"Read its events and the logs of its pods, then start a new run: {kubectl('describe', ref)}"

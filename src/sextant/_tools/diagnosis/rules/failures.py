@@ -61,7 +61,7 @@ class Failure:
 
     @property
     def rule(self) -> str:
-        """The rule that sees how the app fails, if any. Its explanations have the same name in JSON."""
+        """The name of the general rule that sees this failure, or "". Explanations of it have that name in JSON."""
         snapshot = self.app.snapshot
         container = self.app.container
         if start_failure(snapshot, container):
@@ -119,7 +119,7 @@ def is_initializing(app: App) -> bool:
 
 
 def _is_lasting(app: App, error: LoggedError) -> bool:
-    """Whether a client has caught an error that waiting does not cure, and has not said since that it is connected."""
+    """Whether a logged error is one that waiting does not cure, and the client has not connected since."""
     if error.is_warning or excuse(Record(error.last, error.message)) or app.container.is_store:
         return False
     later = takewhile(lambda line: error.message not in line, reversed(log_lines(app)))

@@ -95,7 +95,10 @@ def _blocker(snapshot: Snapshot, obj: JSONObject, seconds: float) -> Finding | N
 
 
 def _cleanup(snapshot: Snapshot, obj: JSONObject, finalizers: str, evidence: tuple[Evidence, ...]) -> Finding:
-    """Tell a controller that is at work from one that fails and from one that is gone, by the object's events."""
+    """Explain a deletion that waits for a finalizer.
+
+    The object's events tell whether the controller is at work, fails, or is gone.
+    """
     ref = ObjectRef.of(obj)
     seconds = snapshot.age(meta.deletion_timestamp(obj))
     events = [event for event in snapshot.events(obj) if snapshot.age(last_seen(event)) <= seconds][-1:]

@@ -132,7 +132,7 @@ def _missing(failed: FailedCall, service: ObjectRef) -> Finding:
 
 
 def _unknown_to_docker(failed: FailedCall) -> Finding | None:
-    """Word a missing name for Docker, where networks take the place of namespaces."""
+    """Explain an unknown host name in Docker's terms, where networks take the place of namespaces."""
     client = failed.client
     host = failed.call.host
     networks = listing(failed.client.shared_networks)
@@ -157,7 +157,10 @@ def _unknown_to_docker(failed: FailedCall) -> Finding | None:
 
 
 def _machine_name(failed: FailedCall) -> Finding:
-    """Explain a call to the machine. Defining its name is no remedy if the server is another app."""
+    """Explain a call to Docker Desktop's name for the machine.
+
+    Defining that name is no remedy if the server is another app.
+    """
     client = failed.client
     remedy = client.worded(f'extra_hosts: ["{_MACHINE}:host-gateway"]', "its address under hostAliases")
     step = f"To reach the machine, add {remedy} to {client} in {client.file}."

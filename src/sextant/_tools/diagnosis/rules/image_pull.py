@@ -102,7 +102,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _without_names(report: str, container: Container) -> str:
-    """Drop the URLs and the image's names, which may have words such as "certificate" in them."""
+    """Return a pull error without its URLs and image names, which may contain words such as "certificate"."""
     repository = rf"(?:(?<=repository )|(?<=for )){re.escape(container.image_name)}(?![\w-])"
     words = re.sub(repository, "", report).split()
     image = container.spec.get("image", "")

@@ -62,7 +62,10 @@ def _skipped_runs(snapshot: Snapshot, cron_job: JSONObject, event: JSONObject) -
 
 
 def _keeps_pace(snapshot: Snapshot, cron_job: JSONObject) -> bool:
-    """Whether the current run is not much older than completed ones got. Without any, it must be seen to work."""
+    """Whether a CronJob's current run has not lasted much longer than its completed ones.
+
+    Without a completed run, it must be seen to work.
+    """
     jobs = snapshot.owned_of_kind(cron_job, "Job")
     succeeded = status_of(cron_job).get("lastSuccessfulTime")
     ages = [(snapshot.age_of(job), status_of(job)) for job in jobs]

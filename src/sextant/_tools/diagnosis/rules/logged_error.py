@@ -99,7 +99,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _is_meant_to_serve(snapshot: Snapshot, log: ContainerLog) -> bool:
-    """Whether refused requests may be more than strangers': a route, a workload or a shared Service leads here."""
+    """Whether the container has known clients: a route, a workload or a shared Service leads to it."""
     wanted = {call.service for call in snapshot.derived(calls)} | {route.service for route in snapshot.derived(routes)}
     return any(is_shared or ref in wanted for ref, is_shared in _fronts(snapshot, log).items())
 
@@ -217,7 +217,7 @@ def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) ->
 
 
 def _is_telling(snapshot: Snapshot, log: ContainerLog, error: LoggedError) -> bool:
-    """Whether an error that nothing excuses is a stack trace that goes on, or came at a start that led to no work."""
+    """Whether an unreported error deserves a note: a recurring stack trace, or an early error with no work after it."""
     is_excused = excuse(Record(error.last, error.message, excerpt=list(error.excerpt))) or is_bad_input(error.message)
     if is_excused or error.is_warning or log.container.is_store or is_outage(error.message):
         return False
@@ -367,7 +367,7 @@ def _without_answers(snapshot: Snapshot, logs: list[ContainerLog]) -> list[Conta
 
 
 def _is_stranger(snapshot: Snapshot, error: LoggedError, logs: list[ContainerLog]) -> bool:
-    """Whether a database refuses a user that neither its variables nor its clients' name, while they name another."""
+    """Whether a database's refusal is of a stranger: no variable names that user, and some name another."""
     values = [item for log in logs for item in environment(snapshot, log.container).items()]
     match = REFUSED_USER.search(error.message)
     is_named = not match or any(match[1] in value for _, value in values)

@@ -207,7 +207,10 @@ def _possibly_allowing(snapshot: Snapshot, pod: JSONObject, direction: str) -> I
 
 
 def _may_select(spec: JSONObject, pod: JSONObject) -> bool:
-    """Compare Cilium's plain labels. Those that it derives itself, and Calico's expressions, are taken to match."""
+    """Whether a network plug-in's policy may select the pod.
+
+    Only Cilium's plain labels are compared. Those that it derives itself, and Calico's expressions, are taken to match.
+    """
     selector = (spec.get("endpointSelector") or {}).get("matchLabels") or {}
     wanted = {key.rpartition(":")[2]: value for key, value in selector.items()}
     plain = {key: value for key, value in wanted.items() if not key.startswith(("io.kubernetes.", "io.cilium."))}

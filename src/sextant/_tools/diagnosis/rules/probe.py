@@ -105,7 +105,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _is_in_reserve(snapshot: Snapshot, container: Container, sample: JSONObject, finding: Finding) -> bool:
-    """Whether another pod of the workload serves, while this one is a standby or still starts, and logs no trouble."""
+    """Whether an unready pod is a standby or still starts, logs no trouble, and has a ready replica beside it."""
     ready = (pod for pod in snapshot.in_namespace("Pod", finding.object.namespace) if is_ready(pod))
     if all(workload(snapshot, pod) != finding.object for pod in ready) or network_failure(
         snapshot, sample, "", _OUTAGE
@@ -235,7 +235,10 @@ def _was_ready(snapshot: Snapshot, container: Container) -> bool:
 
 
 def _refusal(snapshot: Snapshot, container: Container, sample: JSONObject, kind: str, target: str) -> tuple[str, str]:
-    """Tell a wrong port, a loopback address and a slow start apart, as far as the pod's sockets or log do."""
+    """Return the cause and the next step for a probe whose connection is refused.
+
+    The pod's sockets or log may tell a wrong port, a loopback address and a slow start apart.
+    """
     probe = container.spec[f"{kind}Probe"]
     budget = probe.get("initialDelaySeconds", 0) + probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
     number = port_number(container.pod, probe_action(probe)["port"])

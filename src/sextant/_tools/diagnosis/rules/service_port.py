@@ -106,7 +106,7 @@ def _is_needed_for_http(snapshot: Snapshot, service: JSONObject, number: int) ->
 
 
 def _is_spare(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> bool:
-    """Whether nobody misses a port: it is an idle proxy's, or an unused one beside a port that works.
+    """Whether a closed port is harmless: it is an idle proxy's, or an unused one beside a port that works.
 
     A Service's first port counts as used, unless it is merely published, by ``sextant dev`` or for a debugger.
     """
@@ -132,7 +132,10 @@ def _has_failing_client(snapshot: Snapshot, service: JSONObject, port: JSONObjec
 
 
 def _is_missed(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> bool:
-    """Whether a port that was not tried is closed by the pod's sockets, fails a client, or is another workload's."""
+    """Whether an untried port shows signs of being wrong.
+
+    The pod's sockets lack it, a client fails at it, or it belongs to another workload.
+    """
     bound = {number for _, number in snapshot.sockets.get(ObjectRef.of(pod), ())}
     if bound and port.get("protocol", "TCP") == "TCP":
         return target_port(pod, port) not in bound and len(service["spec"]["ports"]) == 1

@@ -84,7 +84,10 @@ def _finding(snapshot: Snapshot, container: Container, ref: ObjectRef, *, is_cer
 
 
 def _works_without_errors(snapshot: Snapshot, container: Container) -> bool:
-    """Whether it works, and lacks even an isolated error, which after an edit may come from the old values."""
+    """Whether a container works and has logged no error.
+
+    After an edit, even an isolated one may come from the old values.
+    """
     analysis = analysis_of(snapshot, container)
     return analysis.shows_work() and all(error.verdict == "harmless" for error in analysis.errors)
 

@@ -27,7 +27,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _unexpanded(snapshot: Snapshot, container: Container) -> Iterator[Finding]:
-    """Report a forward reference always, and others if an error quotes them: applications expand some themselves."""
+    """Report the variable references that Kubernetes has not expanded.
+
+    A forward reference always counts. Others count only if an error quotes them, as applications expand some
+    themselves.
+    """
     variables = container.spec.get("env") or []
     pod = container.pod
     tail = log_of(snapshot, container)

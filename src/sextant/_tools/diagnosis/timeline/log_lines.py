@@ -84,7 +84,10 @@ def _is_complaint(record: Record) -> bool:
 
 
 def _weight_of_mild(record: Record, error: LoggedError | None) -> Weight:
-    """Weigh an error that makes no finding by itself. One from the start may have left the program impaired."""
+    """Return the weight of an error that makes no finding by itself.
+
+    One from the start may have left the program impaired.
+    """
     if not error:
         return Weight.HINT if record.level == "warning" else Weight.ODD
     if error.verdict == "isolated":

@@ -57,7 +57,7 @@ class Life:
             yield from self._waiting()
 
     def _fact(self, time: float, source: Source, text: str, weight: Weight, gist: str, container: str = "") -> Fact:
-        """Make a sentence of ``text``, whose subject is the app, or one of its several containers."""
+        """Return a fact whose sentence is ``text`` after a subject: the app, or one of its several containers."""
         is_ambiguous = container not in ("", str(self.app)) and len(containers(self.pod)) > 1
         subject = f"{container} of {self.app}" if is_ambiguous else str(self.app)
         return Fact(time, source, f"{subject} {text}", ObjectRef.of(self.pod), container, weight, gist)
@@ -135,7 +135,7 @@ class Life:
             )
 
     def _unusual_among(self, tail: LogTail) -> tuple[UnusualLine, ...]:
-        """Judge a log that came without an analysis, and so without times."""
+        """Return the unusual lines of a log that came without an analysis, and so without times."""
         records = parse_records((self.snapshot.now, line) for line in tail.lines)
         return unusual_lines(records, analyze(records, Run(0, self.snapshot.now)), ())
 

@@ -23,7 +23,10 @@ from sextant._tools.plan.report import Entry
 
 
 def review(front: HelmFront, chart: Chart, storage: ResourceType, *, reuses_values: bool) -> Iterator[Entry]:
-    """Compare the release records, in which helm has merged the values of all flags."""
+    """Yield notes on the values and CRDs that a Helm upgrade ignores.
+
+    They come from the release records, in which helm has merged the values of all flags.
+    """
     *deployed, new = (release_in(record, storage.kind) for record in front.records[-2:])
     old = deployed[0] if deployed else {}
     values = new.get("config") or {}

@@ -252,7 +252,10 @@ def _definitions(files: Mapping[str, bytes]) -> tuple[bytes, ...]:
 
 
 def _texts(files: Mapping[str, bytes]) -> list[str]:
-    """Leave out the documentation, which may well mention a value in order to say that it is gone."""
+    """Return the texts of a chart's files that may read values.
+
+    Its documentation is left out, which may well mention a value in order to say that it is gone.
+    """
     return [
         content.decode(errors="replace")
         for name, content in files.items()

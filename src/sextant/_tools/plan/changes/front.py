@@ -141,7 +141,7 @@ class Front:
         return programs.Exit(1, "") if child.cancelled() else child.result()
 
     async def accompany(self) -> None:
-        """Do what the program waits for. It is cancelled when the program ends."""
+        """Run beside the program, and do the work that it waits for. This is cancelled when the program ends."""
 
     def abort(self, failure: Exception | None = None) -> None:
         """Kill the program. ``run`` raises ``failure``, if given."""

@@ -63,7 +63,7 @@ def foreign_objects(output: str, snapshot: Snapshot, release: ObjectRef, known: 
 
 
 def _parsed(document: str) -> object:
-    """Return None if the document is invalid."""
+    """Parse a YAML document. Return None if it is invalid."""
     try:
         return yamlio.load(document, duplicates=[]) or {}
     except yamlio.YAMLError:

@@ -10,7 +10,7 @@ from sextant._tools.plan.model import Snapshot
 
 
 def newer_fields(snapshot: Snapshot, resource: ResourceType, body: object) -> list[str]:
-    """Return the paths of such fields in an object or a merge patch."""
+    """Return the paths of the fields in an object or a merge patch that the source cluster is too old for."""
     built_in = catalog().by_gvr(resource.group, resource.version, resource.plural)
     older = ApiProfile(source_profile(snapshot).version)
     if not built_in or not isinstance(body, dict) or older == DEFAULT_PROFILE:

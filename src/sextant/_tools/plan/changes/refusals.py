@@ -87,7 +87,7 @@ def _mismatch(error: DecodeError) -> str:
 
 
 def _by_name(path: str, patch: Any) -> str:
-    """Put names in place of a path's indexes, since a patch's lists have only the changed items."""
+    """Return a field path with names in place of indexes, since a patch's lists have only the changed items."""
     steps = []
     for step in path.split("."):
         key, _, index = step.removesuffix("]").partition("[")

@@ -8,7 +8,7 @@ from sextant._tools.plan.model import PlanError, Snapshot
 
 
 def uncopied_namespaces(snapshot: Snapshot, release: str) -> list[str]:
-    """Return those of a release in the default namespace that the snapshot lacks."""
+    """Return the namespaces that a Helm release of the default namespace has objects in, and the snapshot lacks."""
     if snapshot.namespaces is None:
         return []
     labels = {"owner": "helm", "name": release, "status": "deployed"}

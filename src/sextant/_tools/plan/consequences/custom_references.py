@@ -90,7 +90,10 @@ class _Objects:
 
 
 def _is_referrer(obj: JSONObject) -> bool:
-    """Whether a custom resource is somebody's intent: no product of an operator, no finished run, and no deployer."""
+    """Whether a custom resource's references are checked.
+
+    They are not if an operator has made it, if it is a finished run, or if it deploys others.
+    """
     ref = ObjectRef.of(obj)
     if not is_custom(ref.group) or meta.controller_of(obj) or not_rendered(ref):
         return False
@@ -98,7 +101,10 @@ def _is_referrer(obj: JSONObject) -> bool:
 
 
 def _may_be_meant(named: Named, ref: ObjectRef) -> bool:
-    """Whether a reference without a group may mean an object. A built-in kind wins over a custom one of its name."""
+    """Whether a reference without a group may mean the object ``ref``.
+
+    A built-in kind wins over a custom one of its name.
+    """
     return named.kind not in _OFTEN_MADE or not ref.group
 
 
@@ -107,7 +113,10 @@ def _is_target(named: Named, ref: ObjectRef) -> bool:
 
 
 def check(transition: Transition, report: Report) -> None:
-    """Call it after the other checks. What they have found to fail is not reported again."""
+    """Report the references of custom resources that the change breaks.
+
+    Call it after the other checks. What they have found to fail is not reported again.
+    """
     if any(is_custom(resource.group) for resource in transition.source.objects) or any(
         is_custom(ref.group) for ref in transition.applied.written
     ):
@@ -216,7 +225,10 @@ class _Follower:
         return (one for obj in users for one in self._references(obj).named)
 
     def _is_known(self, named: Named) -> bool:
-        """Whether the copy would have the target as it is. Without a cluster, that holds only for declared Services."""
+        """Whether the copy can tell if a reference's target exists.
+
+        Without a cluster, it can only for declared Services.
+        """
         source = self._transition.source
         if not self._transition.applied.has_cluster:
             return named.kind == "Service" and self._after.target(named) is not None
@@ -225,7 +237,10 @@ class _Follower:
         return is_plain_name and bool(served) and all(source.has_seen(one, named.namespace) for one in served)
 
     def _must_exist(self, named: Named, former: list[Named]) -> bool:
-        """Whether no operator would create the target. It would not if the field has named an object without owner."""
+        """Whether a reference's target must exist already, as no operator would create it.
+
+        That is assumed if the field has named an object without an owner before.
+        """
         if self._producers.of(ObjectRef(named.kind, named.namespace, named.name)):
             return False
         if named.kind not in _OFTEN_MADE or named.port or self._after.target(named):

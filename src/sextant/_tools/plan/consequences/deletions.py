@@ -198,7 +198,10 @@ def _left_by_replicas(transition: Transition, used: set[ObjectRef]) -> Iterator[
 def _left_by_jobs_and_pods(
     transition: Transition, awaited: set[ObjectRef]
 ) -> Iterator[tuple[ObjectRef, set[ObjectRef]]]:
-    """Go by the specs, since no pod need be running. ``awaited`` are the claims that future runs will use."""
+    """Yield each edited or deleted Job or bare pod with the claims that it leaves unused.
+
+    The specs decide, since no pod need be running. ``awaited`` are the claims that future runs will use.
+    """
     for old in (old for old, _, _ in transition.written if old and not meta.controller_of(old)):
         if _is_job_or_pod(ref := ObjectRef.of(old)) and (left := _named_claims([old]) - awaited):
             pods = filter(is_live, transition.after.in_namespace("Pod", ref.namespace))

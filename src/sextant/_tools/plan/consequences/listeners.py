@@ -42,7 +42,10 @@ def _attachments(state: State) -> Iterator[tuple[JSONObject, JSONObject, JSONObj
 
 
 def _lack(state: State, route: JSONObject, parent: JSONObject, gateway: JSONObject) -> str:
-    """Narrow the listeners down by name, by ``allowedRoutes`` and by host name. Describe the step that leaves none."""
+    """Return why no listener of the Gateway accepts the route, or "".
+
+    The listeners are narrowed down by name, by ``allowedRoutes`` and by host name.
+    """
     wanted = {key: parent[field] for field, key in (("sectionName", "name"), ("port", "port")) if field in parent}
     named = [listener for listener in gateway["spec"].get("listeners") or () if wanted.items() <= listener.items()]
     if not named:

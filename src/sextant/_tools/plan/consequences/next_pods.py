@@ -65,7 +65,10 @@ def _awaits_deletion(transition: Transition, workload: JSONObject) -> bool:
 
 
 async def newly_refused(entries: list[Entry], transition: Transition) -> list[Entry]:
-    """Leave out the workloads whose pods an unchanged copy refuses too. That copy is started only if needed."""
+    """Return the entries without the workloads whose pods an unchanged copy refuses too.
+
+    That copy is started only if needed.
+    """
     existing = filter(None, (remaining(transition.before, entry.object) for entry in entries))
     if not (former := [obj for obj in existing if _wants_pods(transition.before, obj)]):
         return entries

@@ -40,7 +40,10 @@ def _overwritten(old: JSONObject, new: JSONObject) -> Iterator[Entry]:
 
 
 def _fields_by_manager(obj: JSONObject) -> dict[str, set[FieldPath]]:
-    """Leave out the status and the scale, which are judged elsewhere."""
+    """Return the paths of the fields that each manager owns.
+
+    The status and the scale are left out: they are judged elsewhere.
+    """
     fields: dict[str, set[FieldPath]] = {}
     for key, owned in decode_managers(obj["metadata"].get("managedFields")).items():
         if not key.subresource:

@@ -64,7 +64,7 @@ def _written(transition: Transition) -> dict[ObjectRef, JSONObject | None]:
 async def _without_existing(
     objections: list[Objection], bystanders: Sequence[Request], before: Inventory
 ) -> list[Objection]:
-    """Leave out what the former policies said too, about the next pods of workloads that the change has not written."""
+    """Return the objections without those that the former policies raised too, about workloads that are not written."""
     contested = {one.request for one in objections}.intersection(bystanders)
     if not contested:
         return objections

@@ -57,7 +57,10 @@ _INGRESS_ANNOTATION = re.compile(r'metadata\.annotations\["[^/]*(ingress|nginx|h
 def not_checked(
     transition: Transition, report: Report, undecided: Collection[ObjectRef], caveats: Collection[str]
 ) -> list[Unchecked]:
-    """Add to the report's own list. ``undecided`` are the workloads whose pods wait for something that was not run."""
+    """Return the gaps to add to the report's own.
+
+    ``undecided`` are the workloads whose pods wait for something that was not run.
+    """
     explaining = (gaps.NODE_AUTOSCALING, gaps.NAMESPACE_LABELS)
     explained = {one.object for one in report.not_checked if one.what in explaining}
     custom = {ref for ref in transition.touched if is_custom(ref.group)}
@@ -125,7 +128,10 @@ def tied_to_change(report: Report, transition: Transition, scrub: Callable[[str]
 
 
 def _salt(transition: Transition) -> bytes:
-    """Return what lasts from plan to plan, and only the cluster's readers know: the UID of its oldest namespace."""
+    """Return a salt for digests: the UID of the oldest namespace.
+
+    It lasts from plan to plan, and only the cluster's readers know it.
+    """
     source = transition.source
     candidates = source.of(NAMESPACES) or [obj for objects in source.objects.values() for obj in objects]
     ages = ((obj["metadata"].get("creationTimestamp") or "", meta.uid(obj)) for obj in candidates)
@@ -189,9 +195,9 @@ def _set_paths(transition: Transition, write: Write) -> list[str]:
 
 
 def _is_ordinary_edit(transition: Transition, write: Write) -> bool:
-    """Whether a custom resource's schema and references tell as much as can be told without running any program.
+    """Whether an edit of a custom resource can be checked fully by its schema and its references.
 
-    They do not for a policy, which acts on objects that it does not name, nor for one whose operator runs workloads.
+    That excludes a policy, which acts on objects that it does not name, and a kind whose operator runs workloads.
     """
     ref = write.object
     if write.action == "deleted" or not_rendered(ref) or ref.group == SOURCE_GROUP or applies_to_others(ref):

@@ -21,7 +21,10 @@ from sextant._tools.plan.report import Entry, Report
 
 
 def check(transition: Transition, report: Report) -> None:
-    """Call it after the restarts are known."""
+    """Report harm during the rollout: conflicts with autoscalers, and Services that lose all pods for a while.
+
+    Call it after the restarts are known.
+    """
     report.problems += dict.fromkeys(_overruled_autoscalers(transition))
     report.problems += _rival_autoscalers(transition)
     with_downtime = {restart.object for restart in report.restarts if restart.has_downtime}

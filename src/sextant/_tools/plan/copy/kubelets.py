@@ -69,7 +69,7 @@ class _Kubelet(SimulatedKubelet):
         return self.admission(pod)
 
     def _pod_services(self) -> PodServices:
-        """Leave out routine events, and the Services' environment variables, which no process would read."""
+        """Return the pods' services without routine events and Service variables, which no process would read."""
         return replace(super()._pod_services(), events=QuietRecorder(self._client, self._events), services=list)
 
     def _node(self) -> JSONObject:
@@ -163,7 +163,10 @@ class Kubelets(StandIn):
             kubelet.sync(runnable)
 
     def _needs_no_worker(self, pod: JSONObject) -> bool:
-        """Whether the pod is ordinary, is sure to be admitted, and no policy judges the statuses on its way."""
+        """Whether a pod can be marked as running without a pod worker.
+
+        It must be ordinary and sure to be admitted, and no policy may judge the statuses on its way.
+        """
         is_admitted = _was_scheduled(pod) and not forbidden_sysctl(pod, self._allowed_sysctls)
         return is_admitted and is_ordinary(pod) and not self._assumptions.mirror.has_status_policy
 

@@ -92,7 +92,10 @@ def _lists_of(schema: JSONObject) -> JSONObject:
 
 
 def _are_plain_branches(branches: Any) -> bool:
-    """Whether the branches keep their meaning here. One that accepted more would make ``oneOf`` refuse more."""
+    """Whether the branches of a ``oneOf`` or the like lose no keyword in a structural schema.
+
+    One that accepted more would make ``oneOf`` refuse more.
+    """
     return isinstance(branches, list) and bool(branches) and not any(map(_has_lost_keyword, branches))
 
 

@@ -134,14 +134,17 @@ class BaseCluster:
             yield from (home for home in homes if home in self._after and home not in together)
 
     def _declared_namespaces(self) -> Iterator[str]:
-        """Yield those of the base commit, without the ones that a controller only creates where they are absent."""
+        """Yield the base commit's namespaces, without those that a controller only creates where they are absent."""
         for step in (step for outcome in self._base.values() for step in outcome.rendered.steps):
             yield from (
                 meta.name(obj) for obj in step.objects if obj["kind"] == "Namespace" and not step.only_creates(obj)
             )
 
     async def _stand_in_for(self, ref: ObjectRef, writer: Writer) -> None:
-        """Let the users of a refused object find it, unless the commit edits it. The base commit is taken to run."""
+        """Store a stand-in for a refused object that others refer to, unless the commit edits it.
+
+        The base commit is taken to run.
+        """
         keys = self._needs.get(ref)
         if keys is not None and not any(edit.ref == ref for edit in self._impact.edits):
             await writer.apply(await writer.placed(outside.stand_in(ref, keys), OUTSIDE), OUTSIDE)
@@ -237,7 +240,10 @@ class BaseCluster:
 
 
 async def _install(writer: Writer, obj: JSONObject, policy: Policy) -> Refusal | None:
-    """Apply an object. The base commit runs, so a release that the server would refuse was applied by its client."""
+    """Apply an object of the base commit, and return the refusal, if any.
+
+    That commit runs, so a Helm release that a server-side apply refuses is applied client-side.
+    """
     if policy.upgrade_method == "enabled":
         return await writer.apply(obj, policy.applying(by_server=True))
     refusal = await writer.apply(obj, policy)
@@ -247,7 +253,7 @@ async def _install(writer: Writer, obj: JSONObject, policy: Policy) -> Refusal |
 
 
 def _rank(obj: JSONObject) -> tuple[bool, int]:
-    """Put policies and quotas last: what they would refuse may be older than they are."""
+    """Return a sort key that puts policies and quotas last: what they would refuse may be older than they are."""
     return obj["kind"] == "ResourceQuota" or "AdmissionPolicy" in obj["kind"], rank(obj)
 
 

@@ -236,7 +236,7 @@ def _learn_secrets(commit: Commit, redactor: Redactor) -> None:
 
 
 def _rule_out(applied: Applied, impact: Impact, writer: Writer) -> None:
-    """Note the conclusions that the commit cannot alter, whatever the cluster has beside the base commit."""
+    """Record the conclusions that the commit cannot alter, whatever the cluster has beside the base commit."""
     workloads = [edit for edit in impact.edits if edit.is_workload]
     beside_unrendered = [edit for edit in workloads if not writer.copy.snapshot.has_seen(SERVICES, edit.ref.namespace)]
     if all(edit.keeps_endpoints for edit in beside_unrendered if edit.old):

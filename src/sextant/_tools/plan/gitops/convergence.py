@@ -80,7 +80,10 @@ class Convergence:
                 self._deleted[ref] = old
 
     async def run(self, failed: Container[ObjectRef]) -> None:
-        """Run the rounds. The ``failed`` owners could not apply the commit, so they repair nothing."""
+        """Let the owners correct drift, round by round.
+
+        The ``failed`` ones could not apply the commit, so they repair nothing.
+        """
         self._declared = _declarations(self._head, self._writer.kinds)
         self._declared_before = _declarations(self._base, self._writer.kinds)
         suspects = set(filter(self._has_changed_among_owners, self._declared))

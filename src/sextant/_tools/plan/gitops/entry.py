@@ -123,7 +123,7 @@ class EntryFolder:
         return False
 
     def hand_over(self, commit: Commit, kinds: Kinds) -> None:
-        """Leave to other units what they deploy of the folder. After ``flux bootstrap`` that is everything."""
+        """Remove from the folder's unit the objects that other units deploy. After ``flux bootstrap`` that is all."""
         entry = commit[self.ref]
         left = kinds.by_ref(entry.rendered.objects, self._namespace)
         for owner, outcome in commit.items():

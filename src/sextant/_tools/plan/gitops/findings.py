@@ -188,7 +188,10 @@ class _Comparison:
     # unrendered parts that are the same in both commits
 
     def _report_untouched(self) -> None:
-        """Name them in a caveat. With a cluster, their objects are in the copy. Without one, some may be a gap."""
+        """Name the unrendered parts that the commit leaves alone in a caveat.
+
+        With a cluster, their objects are in the copy. Without one, some may be a gap.
+        """
         with_gap = {gap.object for gap in self._applied.not_checked if isinstance(gap, UnknownDeployment)}
         untouched = [ref for ref in self._untouched if ref not in with_gap]
         if self._has_cluster:

@@ -175,7 +175,10 @@ class Footprints:
         return _Listing(texts, is_complete)
 
     def _listing(self, path: str) -> _Listing:
-        """Read what can be read at a path. If that fails, a link may be the cause, so try again without links."""
+        """Return the files at a path with their texts.
+
+        If that fails, a link may be the cause, so try again without links.
+        """
         for with_links in (True, False):
             with suppress(RenderError, UnavailableError, OSError):
                 names = self._list(path, with_links=with_links)

@@ -66,7 +66,7 @@ def needs_more(ref: ObjectRef, old: JSONObject | None, new: JSONObject) -> bool:
 
 
 def has_sibling(owner: ObjectRef, tree: Path) -> bool:
-    """Whether a file declares an owner of the same kind in the same namespace. What cannot be read shows nothing."""
+    """Whether a file of the tree declares an owner of the same kind and namespace. Unreadable files are skipped."""
     paths: list[Path] = []
     with suppress(RenderError, UnavailableError):
         paths = [path for path in files.walk(tree, tree) if path.suffix in {".yaml", ".yml"}]

@@ -78,14 +78,14 @@ class Pruner:
         self._name_unseen(owner, policy)
 
     def _name_orphans(self, owner: ObjectRef, own: set[ObjectRef], policy: Policy) -> None:
-        """Say so if an owner goes and takes none of its objects along."""
+        """Add a note if an owner is deleted and takes none of its objects along."""
         left = {ref: obj for ref in own - self._writer.written.keys() if (obj := self._writer.stored(ref))}
         if left and left.keys() == own and not any(map(policy.cascades, left.values())):
             message = f"is deleted without its objects, which stay: {listing(sorted(left), 3)}"
             self._applied.notes.append(Entry("deleted", owner, message))
 
     def _name_unseen(self, owner: ObjectRef, policy: Policy) -> None:
-        """Say so if some of an owner's objects may be where their marks were not looked for."""
+        """Report that some of an owner's objects may be where their marks were not looked for."""
         snapshot = self._writer.copy.snapshot
         if policy.is_remote:
             place = "in another cluster"
@@ -158,7 +158,7 @@ class Pruner:
         return self._walker.controller_of(deleted) is not None and deleted not in self._deleted_owners
 
     async def follow_deletion(self, ref: ObjectRef, live: JSONObject) -> None:
-        """Do what the finalizers of Flux and Argo CD stand for, and remove them."""
+        """Delete a deleted owner's objects, as the finalizers of Flux and Argo CD would, and remove the finalizers."""
         controller = self._walker.controller_of(ref)
         if controller and ref not in self._deleted_owners:
             self._deleted_owners.add(ref)

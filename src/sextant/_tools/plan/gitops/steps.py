@@ -41,7 +41,7 @@ class StepRunner:
         """The workloads that were stuck when a step would have waited for them."""
 
     async def run(self, steps: Sequence[Step]) -> None:
-        """Stop after the first step in which something is refused."""
+        """Apply the steps in their order, and stop after the first in which something is refused."""
         temporary: list[ObjectRef] = []
         for are_hooks, neighbours in groupby(steps, lambda step: step.is_hook):
             for step in neighbours:

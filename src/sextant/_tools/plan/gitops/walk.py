@@ -260,7 +260,7 @@ class _Walk:
         )
 
     def _await_dependencies(self, outcome: Outcome) -> None:
-        """Let dependencies go first, since a chart may ask for the APIs that they define."""
+        """Defer a unit until its dependencies are finished, since a chart may ask for the APIs that they define."""
         for dependency in outcome.depends_on:
             if dependency not in self._finished and dependency not in self.given_up:
                 raise _NotYetError(dependency)
@@ -300,7 +300,10 @@ class _Walk:
         return [self.outcomes[owner] for owner in woken]
 
     def _unstuck(self) -> list[Outcome]:
-        """Stop waiting for inputs, or if there are none, for dependencies."""
+        """End a deadlock of the walk, and return the units that can go on.
+
+        The awaited inputs are given up or, if there are none, the awaited dependencies.
+        """
         awaited = set(self._awaited.values())
         self.given_up |= {ref for ref in awaited if not self.walker.controller_of(ref)} or awaited
         return self._woken()

@@ -64,7 +64,10 @@ class Validations:
         return result
 
     def _refuses(self, error: Exception, request: Request) -> bool:
-        """Whether the engine would meet the same error, and refuse for it. That is only sure of a missing field."""
+        """Whether the real engine would refuse the request for this evaluation error.
+
+        Only a missing field is certain.
+        """
         is_complete = not any(isinstance(program, CompileError) for _, program in self._policy.named)
         is_missing_field = bool(_MISSING_FIELD.match(str(error)))
         return self._policy.is_needed and is_complete and is_missing_field and request.operation != DELETE

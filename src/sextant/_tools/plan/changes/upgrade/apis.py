@@ -115,7 +115,7 @@ def _writers(obj: JSONObject) -> Iterator[tuple[str, str, bool]]:
 
 
 def _releases(snapshot: Snapshot) -> list[JSONObject]:
-    """Return the record of each release from which Helm would upgrade: the last deployed one, or else the last."""
+    """Return the record from which each Helm release would be upgraded: the last deployed one, or else the last."""
 
     def rank(record: JSONObject) -> tuple[bool, str]:
         return meta.labels(record).get("status") == "deployed", meta.labels(record).get("version", "").zfill(10)

@@ -48,7 +48,10 @@ def _overridden_ports(_state: State, container: Container) -> Iterator[str]:
 
 
 def _overridden_changes(old: Container, new: Container) -> Iterator[str]:
-    """Report a flag whose uses agreed, as a chart's default and the user's copy of it do, and now differ."""
+    """Report a flag whose new value is overridden by a later use with the old one.
+
+    That happens if the user has a copy of a chart's default.
+    """
     before = group(flags_of(old))
     for name, values in group(flags_of(new)).items():
         former = before.get(name, [])

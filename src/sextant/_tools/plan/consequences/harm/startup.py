@@ -150,7 +150,7 @@ def _image_changes(old: Container, new: Container) -> Iterator[str]:
 
 
 def _probe_changes(old: Container, new: Container) -> Iterator[str]:
-    """Report a probe that asks something else of a program which has the same image, arguments and variables."""
+    """Report a probe whose URL changes although the image, the arguments and the variables stay the same."""
     if not has_same_image(old, new) or any(
         old.spec.get(key) != new.spec.get(key) for key in ("command", "args", "env")
     ):

@@ -60,7 +60,10 @@ def _connections(state: State) -> _Doubts:
 
 
 def admission(transition: Transition, report: Report, undecided: set[ObjectRef]) -> None:
-    """Doubt the refusals and the passes of Kubernetes' admission policies, which the copy has run on known labels."""
+    """Add a gap where unknown namespace labels may change the verdict of a ValidatingAdmissionPolicy.
+
+    The copy has run those policies on the known labels only.
+    """
     after = transition.after
     bindings = after.all("ValidatingAdmissionPolicyBinding")
     if not after.undeclared or not bindings:

@@ -95,7 +95,7 @@ class NodeAutoscaler:
         return planned.shrunk()
 
     def _order(self, pod: PodInfo) -> tuple[int, int, int, str]:
-        """Put the largest pods first. Equal ones take turns at opening nodes."""
+        """Return a sort key that puts the largest pods first. Equal ones take turns at opening nodes."""
         return -pod.requests.get("cpu", 0), -pod.requests.get("memory", 0), self._attempts[pod.uid], pod.key
 
 

@@ -208,7 +208,7 @@ def _by_label(requirements: Iterable[Requirement]) -> Requirements:
 
 
 def _named(requirements: Iterable[Requirement]) -> list[str]:
-    """Return values of which one meets all requirements on a label, if any value does."""
+    """Return candidate values for a label. If any value meets all the requirements, one of these does."""
     values: list[str] = []
     for one in requirements:
         if one.operator == "in":

@@ -171,7 +171,7 @@ def _regex_split(pattern: str, text: str, count: int) -> list[str]:
 
 
 def _equal(first: Any, *others: Any) -> bool:
-    """Go's ``eq``, which compares a missing value with anything."""
+    """Whether ``first`` equals any of the others, as Go's ``eq``. A missing value can be compared with anything."""
     return any(first is other if None in (first, other) else BUILTIN["eq"](first, other) for other in others)
 
 

@@ -311,6 +311,6 @@ def _tool(place: _Place) -> str:
 
 
 def _escaped(value: str) -> str:
-    """Keep ``--set`` from splitting a value at its commas, unless it is a list."""
+    """Escape the commas of a value so that ``--set`` does not split it, unless it is a list."""
     is_list = value.startswith("{") and value.endswith("}")
     return value if is_list else re.sub(r"(?<!\\),", r"\\,", value)

@@ -53,7 +53,7 @@ class Templates:
             return text
 
     def spend(self, value: Any) -> Any:
-        """Charge for a value, and return it."""
+        """Charge a value against the limit on expansion, and return it."""
         self._budget -= _VALUE_COST + (len(value) if isinstance(value, str) else 0)
         if self._budget < 0:
             raise UnavailableError("its templates produce too much")

@@ -98,7 +98,7 @@ def _require_known_variables(rule: str, request: Request) -> None:
 
 
 def _alone(rule: JSONObject, kind: str) -> bytes:
-    """Return the rule for one kind, if it needs nothing but the object."""
+    """Return a rule as JSON that matches one kind. Raise UndecidedError if it needs more than the object."""
     validate = rule.get("validate") or {}
     if rule.get("verifyImages") or _OUTSIDE_DATA.intersection(_context_keys(rule)):
         raise UndecidedError("it asks the cluster, a registry or another server")
