@@ -38,7 +38,7 @@ STUB_IMPORTS = """from collections.abc import Mapping, Sequence
 from typing import Any, Literal, ReadOnly, Required, TypedDict
 
 from sextant._shared.kube.client.generics import ObjectList as ObjectList
-from sextant.client.resources import ResourceType
+from sextant._shared.kube.client.resources import ResourceType
 """
 
 PLAIN_NAMES = {

@@ -1,4 +1,4 @@
-"""Write ``cluster/confinement/declarations.json`` from the annotations of the confined systems' configurations.
+"""Write ``_cluster/confinement/declarations.json`` from the annotations of the confined systems' configurations.
 
 It fails if a field looks like a path and declares nothing. With ``--check`` it only verifies that the file is current.
 """

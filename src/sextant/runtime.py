@@ -3,6 +3,7 @@
 from sextant._shared.cri.server import Backend
 from sextant._systems.containers.runtime.image.differ import Differ, Download
 from sextant._systems.containers.runtime.image.snapshots import Snapshot, Snapshotter
+from sextant._systems.containers.runtime.image.store import ImageStore
 from sextant._systems.containers.runtime.image.transfer import ImageProvider, Transfer
 from sextant._systems.containers.runtime.image.verification import ImageVerifier
 from sextant._systems.containers.runtime.net.network import PodNetwork
@@ -17,6 +18,7 @@ __all__ = [
     "Differ",
     "Download",
     "ImageProvider",
+    "ImageStore",
     "ImageVerifier",
     "Metadata",
     "PodNetwork",

@@ -26,6 +26,7 @@ from sextant._systems.collector.component import (
     processor,
     receiver,
 )
+from sextant._systems.collector.errors import ConsumerError
 from sextant._systems.collector.exporterhelper.config import QueueConfig, RetryConfig
 from sextant._systems.collector.exporterhelper.exporter import ExportClient, SendingExporter
 from sextant._systems.collector.pdata.builders import LogsBuilder, MetricsBuilder, TracesBuilder
@@ -54,6 +55,7 @@ __all__ = [
     "ComponentID",
     "Config",
     "Consumer",
+    "ConsumerError",
     "Duration",
     "ExportClient",
     "Item",

@@ -1,4 +1,4 @@
-"""No checkpoint of a time slice lies under a thread lock; ``foundation/_timeslices.py`` says why.
+"""No checkpoint of a time slice lies under a thread lock; ``timeslices.py`` says why.
 
 The check is by module: one that makes a lock neither has checkpoints nor imports from a module that has some.
 Longer chains of calls, and callbacks, are not followed.

@@ -74,7 +74,12 @@ PARTS = (
         "nodedeclaredfeatures/features/**/*.go",
     ),
     Part("kubelet-configuration", "_systems/kubernetes/node/kubeletconfig.py", "kubelet", "config/v1beta1/types.go"),
-    Part("cri", "cri runtime node", "cri-api", "pkg/apis/runtime/v1/api.proto"),
+    Part(
+        "cri",
+        "_shared/cri _systems/containers/runtime _systems/kubernetes/node",
+        "cri-api",
+        "pkg/apis/runtime/v1/api.proto",
+    ),
 )
 
 

@@ -141,6 +141,10 @@ class Layout:
         return self.logs / "supervisor.log"
 
     @property
+    def format_file(self) -> Path:
+        return self.run / "format.json"
+
+    @property
     def parts_file(self) -> Path:
         """The state of the supervisor's child processes, for ``status`` and ``up``."""
         return self.run / "parts.json"

@@ -74,7 +74,7 @@ def migrate_data_directory(layout: Layout) -> None:
         SextantError: a later release has given it a format that this one does not know.
 
     """
-    stamp = layout.run / "format.json"
+    stamp = layout.format_file
     version = _read_version(stamp.read_bytes(), str(stamp)) if presence.exists(stamp) else 0
     if version > VERSION:
         raise SextantError(

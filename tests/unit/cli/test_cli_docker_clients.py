@@ -119,7 +119,7 @@ async def test_of_two_volumes_with_one_name_none_is_removed(monkeypatch, capsys)
 
 @pytest.mark.parametrize(
     ("joined", "limit", "message"),
-    [("", 999, "0.3.0 and earlier have none"), ("https://a.invalid", 999, "has joined"), ("", 9, "too long")],
+    [("", 999, "no Docker engine answers"), ("https://a.invalid", 999, "has joined"), ("", 9, "too long")],
 )
 def test_docker_host_prints_no_address_that_does_not_answer(monkeypatch, tmp_path, joined, limit, message):
     save_settings(Layout(tmp_path / "data").create(), ClusterSettings(joined=joined))

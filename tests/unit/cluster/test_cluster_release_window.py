@@ -64,3 +64,12 @@ def test_a_stopped_older_release_is_upgraded_without_a_way_back(tmp_path, monkey
     assert upgrade_journal.read(layout).phase is Phase.DONE, "a failed trial would go back"
     with pytest.raises(SextantError, match=r"came from release 0\.4\.0.*restore a backup"):
         procedure.prepare_rollback(layout, ClusterSettings(), force=force)
+
+
+def test_pods_of_a_release_that_recorded_no_version_are_not_taken_over(tmp_path, monkeypatch):
+    layout = Layout(tmp_path).create()
+    monkeypatch.setattr(handover, "has_running_pods", lambda _: True)
+    with pytest.raises(SextantError, match="a release that has not recorded its version"):
+        handover.require_no_older_leftovers(layout)
+    layout.format_file.write_text('{"version": 1}')
+    handover.require_no_older_leftovers(layout)

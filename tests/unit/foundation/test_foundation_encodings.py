@@ -33,7 +33,6 @@ TEXT = {
     "pyproject.toml": ("a = 'é'\n", read_toml),
     "config.toml": ("root = '/é'\n", read_document),
     "Procfile": ("web: app\n", text_of),
-    "requirements.txt": ("flask==3.0\n", lambda file: find_packages({file.name: file.read_bytes()})),
     "config.json": ('{"a": "é"}', lambda file: decode(file.read_bytes(), dict, file.name)),
     "htpasswd": (f"ann:$2y$05${'a' * 53}\n", _read_hashes),
     "password": ("é\n", lambda file: WatchedFile(str(file)).read()),
@@ -120,3 +119,9 @@ def test_a_comment_of_an_environment_file_may_have_any_bytes(tmp_path):
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-32", "latin-1"])
 def test_words_are_found_in_any_encoding(encoding):
     assert searchable_text("key: é".encode(encoding)).startswith("key: ")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+def test_an_sbom_reads_the_files_of_an_image_that_its_user_cannot_change(encoding):
+    (package,) = find_packages({"requirements.txt": "flask==3.0\r\n".encode(encoding)})
+    assert (package.name, package.version) == ("flask", "3.0")

@@ -1,6 +1,6 @@
 """Returns the objects of a cluster on a managed etcd to a snapshot. Keys, configuration and volumes stay.
 
-This machine becomes the only member of a new etcd cluster, which the others then join (``ha._following``).
+This machine becomes the only member of a new etcd cluster, which the others then join (``ha.following``).
 """
 
 import asyncio

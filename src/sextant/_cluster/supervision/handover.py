@@ -55,7 +55,8 @@ def can_start(layout: Layout, build: Build) -> bool:
 def require_no_older_leftovers(layout: Layout) -> None:
     """Raise if a supervisor of a release before the previous one has ended, and left systems or pods running."""
     last = _last_build(layout)
-    if not last.release or is_in_window(last) or supervisor_pid(layout) is not None:
+    is_recent = is_in_window(last) if last.release else layout.format_file.exists()  # 0.2.0 recorded no release
+    if is_recent or supervisor_pid(layout) is not None:
         return
     if leftovers(layout) or has_running_pods(layout):
         require_live_upgrade_from(layout, last)

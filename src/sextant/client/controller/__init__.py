@@ -1,6 +1,6 @@
 """The framework for operators. Upstream counterpart: controller-runtime."""
 
-from sextant._shared.kube.client.controller.custom import CustomResource, cel, crd, resource_type
+from sextant._shared.kube.client.controller.custom import CustomResource, cel, crd, definition_of, resource_type
 from sextant._shared.kube.client.controller.daemons import DaemonContext
 from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.controller.ownership import NotOwnedError
@@ -21,5 +21,6 @@ __all__ = [
     "TerminalError",
     "cel",
     "crd",
+    "definition_of",
     "resource_type",
 ]

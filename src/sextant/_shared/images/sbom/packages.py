@@ -12,7 +12,7 @@ from urllib.parse import quote
 import orjson
 from packaging.utils import canonicalize_name
 
-from sextant._shared.foundation.formats.encodings import decode_text
+from sextant._shared.foundation.formats.encodings import searchable_text
 from sextant._shared.images.errors import ImageError
 
 _OS_RELEASE = ("etc/os-release", "usr/lib/os-release")
@@ -173,7 +173,7 @@ def tells_of_packages(path: str, *, declared: bool) -> bool:
 
 def find_packages(files: Mapping[str, bytes]) -> list[Package]:
     """Return the packages listed in ``files``, sorted and deduplicated."""
-    texts = {path: decode_text(data, path, "replace").replace("\r\n", "\n") for path, data in files.items()}
+    texts = {path: searchable_text(data).replace("\r\n", "\n") for path, data in files.items()}
     system = re.search(r"^ID=[\"']?([\w.-]+)", "\n".join(texts.get(path, "") for path in _OS_RELEASE), re.MULTILINE)
     found = set()
     for path in sorted(texts):

@@ -47,7 +47,7 @@ def _steps(point: Point) -> int:
 
 @final
 class Packer:
-    """Packs data points as ``_columns.packed`` describes."""
+    """Packs data points as ``columns.packed`` describes."""
 
     def __init__(self) -> None:
         self._builder = HistogramBuilder()

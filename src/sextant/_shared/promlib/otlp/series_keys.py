@@ -1,4 +1,4 @@
-"""The series keys (see ``_columns.keys``) of a stream."""
+"""The series keys (see ``columns.keys``) of a stream."""
 
 import math
 from typing import final

@@ -72,7 +72,7 @@ class Threshold:
     grace_seconds: float = 0.0
     minimum_reclaim: Amount = Amount()
     shares_disk: bool = field(default=False, compare=False)
-    """Whether other programs may be what fills the disk; see ``eviction._shared_disk``."""
+    """Whether other programs may be what fills the disk; see ``eviction.shared_disk``."""
 
     @property
     def resource(self) -> str:

@@ -12,7 +12,7 @@ from sextant._systems.collector.processors.transform.span_names import PLANNED_S
 from sextant._systems.collector.wireplan.compiler import PlannedFunction
 
 _FOR_BOTH_ENGINES: Final = frozenset({*METRICS, *HISTOGRAMS, *AGGREGATION, *DATA_POINTS} - {"copy_metric"})
-"""The functions that reach their metric through ``_datapoints.ottl``. A plain copy is left to protobuf."""
+"""The functions that reach their metric through ``datapoints.ottl``. A plain copy is left to protobuf."""
 
 
 def functions_for(context: str) -> Functions:

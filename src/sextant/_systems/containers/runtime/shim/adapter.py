@@ -1,4 +1,4 @@
-"""runc's CLI for a shim: ``python -m MODULE SHIM --root DIRECTORY VERB … ID``."""
+"""runc's CLI for a shim: ``python -P adapter.py SHIM --root DIRECTORY VERB … ID``."""
 
 import argparse
 import base64
@@ -10,6 +10,9 @@ import sys
 from pathlib import Path
 
 import orjson
+
+if __name__ == "__main__":  # before any other release on the path
+    sys.path.insert(0, __file__.rpartition("/sextant/")[0])
 
 from sextant._shared.foundation.files.trees import remove_tree
 from sextant._shared.foundation.formats.jsonio import JSONObject

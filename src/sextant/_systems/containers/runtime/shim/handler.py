@@ -5,6 +5,9 @@ from pathlib import Path
 
 from sextant._systems.containers.runtime.tasks.runc import Runc
 
+_ADAPTER = str(Path(__file__).with_name("adapter.py"))
+"""A path, since a pod's monitor runs it, whose environment may lead to the package of another release."""
+
 
 class ShimHandler(Runc):
     """A runtime handler for a containerd shim.
@@ -15,13 +18,7 @@ class ShimHandler(Runc):
     is_native = False
 
     def _argv(self, log: Path | None, *rest: str) -> list[str]:
-        return [
-            sys.executable,
-            "-P",
-            "-m",
-            "sextant._systems.containers.runtime.shim.adapter",
-            *super()._argv(log, *rest),
-        ]
+        return [sys.executable, "-P", _ADAPTER, *super()._argv(log, *rest)]
 
 
 def shim_program(name: str) -> str:

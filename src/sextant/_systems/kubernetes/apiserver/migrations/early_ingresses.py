@@ -18,7 +18,7 @@ _GATEWAY_SECRETS: Final = namespace_prefix(built_in_prefix("", "secrets"), "isti
 
 
 async def annotate_ingresses(objects: StoredObjects) -> None:
-    if not objects.is_supervised or await objects.get(_RECORD) or objects.has_undecryptable:
+    if not objects.is_supervised or await objects.has(_RECORD):
         return
     secrets = {entry.key.removeprefix(_GATEWAY_SECRETS).decode() async for entry in objects.entries(_GATEWAY_SECRETS)}
     await objects.rewrite_all(built_in_prefix("networking.k8s.io", "ingresses"), partial(_annotated, secrets))

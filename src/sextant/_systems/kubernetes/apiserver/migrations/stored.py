@@ -48,6 +48,10 @@ class StoredObjects:
                     yield entry
             request = replace(request, key=page[-1].key + b"\0")
 
+    async def has(self, key: bytes) -> bool:
+        """Whether a key exists, even if it cannot be decrypted."""
+        return bool((await self.server.engine.range(RangeRequest(key, count_only=True))).count)
+
     async def get(self, key: bytes) -> KeyValue | None:
         """Return a key's decrypted entry, or None if it is absent or cannot be decrypted."""
         try:

@@ -1,7 +1,7 @@
 """DynamicResources: keeps the nodes that reach a pod's allocated claims and have devices for its other claims.
 
 As with volumes, the scheduler cache works out ``PodInfo.devices`` and holds the devices of an assumed pod
-(``scheduler.devices``), and the dispatcher writes the claims before it binds (``live._claim_writer``).
+(``scheduler.devices``), and the dispatcher writes the claims before it binds (``live.claim_writer``).
 """
 
 from collections.abc import Sequence
