@@ -128,7 +128,7 @@ async def test_unchanged_manifests_write_nothing(source, server_side):
     assert written(await source.plan(change)) == {}
     applied = await source.plan(change, saved=True)
     assert written(applied) == {}
-    assert "secret/login" in applied.caveats[0]
+    assert "secret/login" in applied.caveats[0].text
 
 
 async def test_a_chart_overrules_an_autoscaler_by_a_client_side_upgrade(source):

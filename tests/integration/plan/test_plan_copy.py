@@ -79,7 +79,7 @@ async def test_a_missing_secret_stops_a_rollout_unless_secrets_are_unseen():
         assert not copy.caveats
         await change(copy, changed)
         assert ready(copy) == ["app:2"] * 2
-        assert "Secret default/key" in copy.caveats[1]
+        assert "Secret default/key" in copy.caveats[1].text
 
 
 async def test_the_pods_of_a_lost_node_are_replaced():
@@ -119,7 +119,7 @@ async def test_another_version_rolls_nothing():
     async with rehearsal(snapshot) as copy:
         await change(copy, *(deployment(kind.lower(), kind=kind, spec={"minReadySeconds": 1}) for kind in kinds))
         assert set(map(meta.uid, copy.objects(PODS))) == set(map(meta.uid, snapshot.of(PODS)))
-        assert "newer than Kubernetes" in copy.caveats[0]
+        assert "newer than Kubernetes" in copy.caveats[0].text
     assert repr(snapshot) == before
 
 
@@ -171,7 +171,8 @@ async def test_the_view_role_raises_no_false_alarm():
         await change(copy, database(3, NEW, None), demanding, widget | {"size": 2})
         assert ready(copy) == ["app:2"] * 5
         assert copy.objects(ResourceType("example.com", "v1", "widgets", "Widget"))[0]["size"] == 2
-        assert all(word in str(copy.caveats) for word in ("Nodes", "PriorityClass high", "StorageClass", "widgets"))
+        texts = " ".join(caveat.text for caveat in copy.caveats)
+        assert all(word in texts for word in ("Nodes", "PriorityClass high", "StorageClass", "widgets"))
 
 
 async def test_a_policy_with_unseen_parameters_is_left_out():

@@ -18,7 +18,7 @@ async def caveats_when_replica_sets_raise(error, monkeypatch):
     async with rehearsal(snapshot) as copy:
         await apply(copy.cluster.client(), deployment("web", 1))
         await copy.settle()
-    return copy.caveats
+    return [caveat.text for caveat in copy.caveats]
 
 
 async def test_a_controller_that_crashes_ends_the_plan(monkeypatch):

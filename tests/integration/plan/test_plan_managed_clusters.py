@@ -317,7 +317,7 @@ async def test_deleting_what_was_not_copied_is_a_problem_unless_the_source_has_n
     refs = [ObjectRef("Namespace", "", "default"), ObjectRef.of(definition())]
     applied, both = Applied(written=dict.fromkeys(refs, "deleted")), [ref.name for ref in refs]
     assert names(await uncopied.deleted_contents(None, snapshot, applied)) == both
-    assert "widgets" in next(uncopied.caveats(snapshot, applied))
+    assert "widgets" in next(uncopied.caveats(snapshot, applied)).text
     async with Cluster() as source:
         await apply(source.client(), definition(), service("web"))
         await source.settle()

@@ -62,4 +62,5 @@ async def test_flows_that_no_node_has_sent_are_not_taken_for_none(monkeypatch, g
         return FlowReport(unrecorded=tuple(gaps))
 
     monkeypatch.setattr(planner, "read_flows", read_flows)
-    assert await planner._recorded_flows(None) == ((), expected)
+    flows, caveats = await planner._recorded_flows(None)
+    assert (flows, [caveat.text for caveat in caveats]) == ((), expected)

@@ -8,7 +8,7 @@ import pytest
 from sextant._shared.kube.client.resources import CRONJOBS, INGRESSES, NAMESPACES, SERVICES
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.plan import fields
-from sextant._tools.plan.caveats import SkippedCheck, extended
+from sextant._tools.plan.caveats import Caveat, SkippedCheck, StandingLimit
 from sextant._tools.plan.consequences.analysis import analyze
 from sextant._tools.plan.consequences.restarts import changed_fields
 from sextant._tools.plan.consequences.transition import Transition, Update
@@ -174,10 +174,16 @@ def test_a_remaining_operator_may_restore_its_service():
 
 
 def test_the_type_of_a_caveat_decides_the_verdict():
-    caveats = [extended(SkippedCheck.of("devices", "Any words"), "."), "Devices were not allocated."]
+    caveats = [SkippedCheck("Any words.", what="devices"), Caveat("Devices were not allocated.")]
     report = analyze(transition(), caveats)
     assert report.not_checked == [Unchecked("devices", "Any words.")]
-    assert all(caveat in as_json(report) for caveat in caveats)
+    assert all(caveat.text in as_json(report) for caveat in caveats)
+
+
+def test_a_repeated_warning_is_shown_once_and_is_standing_only_if_it_was_the_first_time():
+    warnings = [Caveat("new"), StandingLimit("old"), StandingLimit("new"), Caveat("old")]
+    report = analyze(Transition(Snapshot("test", {}, 0), [], [], Applied(warnings=warnings)))
+    assert (report.warnings, report.standing) == (["new", "old"], ["old"])
 
 
 def digest_of(gap, *pairs):

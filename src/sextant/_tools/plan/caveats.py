@@ -1,45 +1,38 @@
-"""The caveats that the plan's own logic tells apart. They are strings, as the public lists of caveats require."""
+"""Caveats: the sentences that qualify a plan's result. Their types decide where the report shows them."""
 
-from typing import Self
+from collections.abc import Iterable
+from dataclasses import KW_ONLY, dataclass
 
 from sextant._shared.kube.client.resources import ResourceType
 
 
-class Caveat(str):  # noqa: SLOT000 - it has attributes with defaults
-    """What the copy had to assume, and the resource whose absence from the snapshot may be the reason."""
+@dataclass(frozen=True, slots=True)
+class Caveat:
+    """An assumption of the copy, a warning of the API server, or a program that was not run."""
 
+    text: str
+    _: KW_ONLY
     unread: ResourceType | None = None
-
-    @classmethod
-    def for_lack_of(cls, unread: ResourceType, text: str) -> Self:
-        caveat = cls(text)
-        caveat.unread = unread
-        return caveat
+    """The resource whose absence from the snapshot may be the reason."""
 
 
+@dataclass(frozen=True, slots=True)
 class StandingLimit(Caveat):
     """A caveat that most plans of one cluster or repository have, so that it tells a reviewer nothing new."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SkippedCheck(Caveat):
     """A caveat that stands in for a check of ``what``, and so makes the plan incomplete."""
 
     what: str
-    group_resource = ""
+    group_resource: str = ""
     """The objects that were not checked, such as ``widgets.example.com``, if they are of one resource."""
 
-    @classmethod
-    def of(cls, what: str, text: str, *, group_resource: str = "", unread: ResourceType | None = None) -> Self:
-        caveat = cls(text)
-        caveat.what = what
-        caveat.group_resource = group_resource
-        caveat.unread = unread
-        return caveat
 
-
-def extended(caveat: str, ending: str) -> str:
-    """Return a longer caveat of the same kind."""
-    longer = type(caveat)(caveat + ending)
-    if isinstance(caveat, Caveat):
-        vars(longer).update(vars(caveat))
-    return longer
+def distinct(caveats: Iterable[Caveat]) -> list[Caveat]:
+    """Return the first caveat with each text."""
+    by_text: dict[str, Caveat] = {}
+    for caveat in caveats:
+        by_text.setdefault(caveat.text, caveat)
+    return list(by_text.values())

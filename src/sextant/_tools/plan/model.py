@@ -8,6 +8,7 @@ from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.custom.schemas import FoundSchema
 from sextant._tools.plan.report import Entry, Unchecked
 
@@ -85,8 +86,8 @@ class Applied:
     refusals: list[Refusal] = field(default_factory=list)
     written: dict[ObjectRef, str] = field(default_factory=dict)
     """The objects that the change itself has "created", "changed" or "deleted"."""
-    warnings: list[str] = field(default_factory=list)
-    caveats: list[str] = field(default_factory=list)
+    warnings: list[Caveat] = field(default_factory=list)
+    caveats: list[Caveat] = field(default_factory=list)
     problems: list[Entry] = field(default_factory=list)
     """What only the change's own input shows, such as a chart's values. So do ``notes``."""
     notes: list[Entry] = field(default_factory=list)

@@ -15,6 +15,7 @@ from sextant._shared.kube.kinds.flows import Flow
 from sextant._shared.wire.http.messages import TransportError
 from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
 from sextant._tools.diagnosis.wording import listing
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.changes.change import Change
 from sextant._tools.plan.consequences import custom_schemas, finalizers, next_pods, uncopied
 from sextant._tools.plan.consequences import policy_findings as policies
@@ -82,13 +83,13 @@ async def make_plan(
     return scrubbed(report, redactor)
 
 
-async def _recorded_flows(source: RestClient) -> tuple[Sequence[Flow], list[str]]:
+async def _recorded_flows(source: RestClient) -> tuple[Sequence[Flow], list[Caveat]]:
     """Return the source's flows, and caveats on those that are missing. A cluster with recording off needs none."""
     try:
         report = await read_flows(source)
     except (SextantError, StatusError, TransportError, TimeoutError) as error:
-        return (), [f"Connections in use are unknown: {one_sentence(error)}"]
+        return (), [Caveat(f"Connections in use are unknown: {one_sentence(error)}")]
     if report is None or (not report.recorded and all(gap.is_off for gap in report.unrecorded)):
         return (), []
     gaps = list(msgspec.structs.replace(report, late=()).gaps())  # open connections do not depend on lookups
-    return report.flows, [f"Some connections in use are unknown: {listing(gaps, 3)}."] if gaps else []
+    return report.flows, [Caveat(f"Some connections in use are unknown: {listing(gaps, 3)}.")] if gaps else []

@@ -23,7 +23,7 @@ _WRITES_PER_PROGRESS = 250
 
 
 class Rehearsal:
-    """The copy of ``snapshot``. ``caveats`` grows by one sentence for each assumption that is used."""
+    """The copy of ``snapshot``. ``caveats`` grows by one for each assumption that is used."""
 
     def __init__(self, snapshot: Snapshot, cluster: CopiedCluster) -> None:
         self.snapshot = snapshot

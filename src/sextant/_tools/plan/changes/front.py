@@ -40,7 +40,7 @@ from sextant._systems.kubernetes.apiserver.request.path import RequestInfo, reso
 from sextant._systems.kubernetes.apiserver.request.replies import json_reply
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.plan import gaps
-from sextant._tools.plan.caveats import SkippedCheck, StandingLimit, extended
+from sextant._tools.plan.caveats import Caveat, SkippedCheck, StandingLimit, distinct
 from sextant._tools.plan.changes import programs
 from sextant._tools.plan.changes.allocations import allocated_elsewhere
 from sextant._tools.plan.changes.discovery import discovery_document, served
@@ -64,16 +64,16 @@ _DISCOVERY = re.compile(r"/(?:apis/?|api/(?=v))(.*)")
 _MISUSE = re.compile(r"unknown flag|the provided selector|no objects passed to apply|invalid GroupVersionKind")
 _UNKNOWN_FIELD = re.compile(r'unknown field "[^"]*"|\S+ field not declared in schema')
 _BASE64 = re.compile(r"[A-Za-z0-9+/]+=*")
-_UNSEEN = SkippedCheck.of(
-    gaps.UNREAD_OBJECTS, "These objects could not be read, so they count as created, but may already exist"
+_UNSEEN = SkippedCheck(
+    "These objects could not be read, so they count as created, but may already exist", what=gaps.UNREAD_OBJECTS
 )
-_UNALLOCATED = SkippedCheck.of(
-    "fixed ports and addresses",
+_UNALLOCATED = SkippedCheck(
     "Not checked: whether another namespace already uses the fixed nodePort or clusterIP of these",
+    what="fixed ports and addresses",
 )
-_UNCOMPARED = SkippedCheck.of(
-    "Secrets' values",
+_UNCOMPARED = SkippedCheck(
     "A saved snapshot has no values to compare with, so the existing keys of these Secrets count as unchanged",
+    what="Secrets' values",
 )
 
 
@@ -105,8 +105,8 @@ class Front:
         """The objects that the program has asked for by name, also those that it has left as they were."""
         self._earlier_refusals: list[Refusal] = []
         """Those of the objects that a later document has written again."""
-        self._warnings: list[str] = []
-        self._assumptions: dict[str, set[ObjectRef]] = {}
+        self._warnings: list[Caveat] = []
+        self._assumptions: dict[Caveat, set[ObjectRef]] = {}
         self._served = served(copy)
         self._allocated: dict[str | int, str] | None = None
         self._failure: Exception | None = None
@@ -148,7 +148,7 @@ class Front:
         self._failure = self._failure or failure
         self._is_aborted.set()
 
-    def assume(self, caveat: str, ref: ObjectRef) -> None:
+    def assume(self, caveat: Caveat, ref: ObjectRef) -> None:
         self._assumptions.setdefault(caveat, set()).add(ref)
 
     def result(self, ended: programs.Exit, whole: ObjectRef, program: RefusedBy) -> Applied:
@@ -168,9 +168,9 @@ class Front:
         return Applied(
             [replace(refusal, message=self.redactor.scrub(refusal.message)) for refusal in dict.fromkeys(refusals)],
             self.written,
-            list(dict.fromkeys(self._warnings)),
+            distinct(self._warnings),
             [
-                extended(caveat, f": {', '.join(sorted(map(located, refs)))}.")
+                replace(caveat, text=f"{caveat.text}: {', '.join(sorted(map(located, refs)))}.")
                 for caveat, refs in self._assumptions.items()
                 if refs
             ],
@@ -273,7 +273,7 @@ class Front:
             self.versions.add(meta.resource_version(new))
             is_key_pair = write.resource == SECRETS and new.get("type") == "kubernetes.io/tls"
             if is_key_pair and isinstance(unredacted, dict) and (warning := key_pair_warning(unredacted)):
-                self._warnings.append(f"{ref}: {warning}")
+                self._warnings.append(Caveat(f"{ref}: {warning}"))
         if old is None:
             self._manifests[ObjectRef.of(new)] = {**write.body, "apiVersion": new["apiVersion"], "kind": new["kind"]}
         return new
@@ -288,7 +288,9 @@ class Front:
             body=orjson.dumps(old | {"metadata": metadata}),
         )
         former = {f"{write.ref}: {_warning_text(header)}" for header in response.headers.get_all("warning")}
-        self._warnings[start:] = [StandingLimit(text) if text in former else text for text in self._warnings[start:]]
+        self._warnings[start:] = [
+            StandingLimit(one.text) if one.text in former else one for one in self._warnings[start:]
+        ]
 
     async def send(self, write: WriteRequest, *, dry_run: bool = False) -> JSONObject:
         """Pass a write on to the copy, under the program's name as field manager."""
@@ -303,7 +305,7 @@ class Front:
         for warning in response.headers.get_all("warning"):
             text = _warning_text(warning)
             if write.resource != SECRETS or not text.startswith("tls: "):  # the copy has judged placeholders
-                self._warnings.append(f"{write.ref}: {text}")
+                self._warnings.append(Caveat(f"{write.ref}: {text}"))
         if response.status < 400:
             return dict(orjson.loads(response.body))
         error = error_from_response(response.status, response.headers, response.body)
@@ -322,7 +324,7 @@ class Front:
         is_apply = "apply-patch" in write.request.headers.get("content-type")
         if is_apply or write.request.query().get("fieldValidation") == ["Strict"]:
             raise bad_request(message)
-        self._warnings.append(f"{write.ref}: {message}, and will drop it")
+        self._warnings.append(Caveat(f"{write.ref}: {message}, and will drop it"))
 
     async def _check_allocations(self, write: WriteRequest, old: JSONObject | None) -> None:
         """Refuse a fixed node port or cluster IP that a Service outside the copy holds."""

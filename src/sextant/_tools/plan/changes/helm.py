@@ -71,9 +71,9 @@ class Release:
             if self.reuse_values:
                 raise PlanError(f"--reuse-values: the values of release {self.name} cannot be read; use --values")
             if not (self.values or self.set or self.set_string):
-                caveat = SkippedCheck.of(
-                    "the release's values",
+                caveat = SkippedCheck(
                     "The chart's defaults were used, where helm would reuse the values that could not be read",
+                    what="the release's values",
                 )
                 front.assume(caveat, front.release)
         ended = await self._run(front, "upgrade")
@@ -81,7 +81,8 @@ class Release:
         for refusal in applied.refusals:
             if refusal.by == "helm" and front.is_rendering and not _REFUSED.search(ended.output):
                 problem = f"the chart {self.chart} does not render: {refusal.message}"
-                raise PlanError("\n".join([problem, *await self._locate(front, ended), *applied.caveats]))
+                assumed = [caveat.text for caveat in applied.caveats]
+                raise PlanError("\n".join([problem, *await self._locate(front, ended), *assumed]))
         if any(refusal.by == "release ownership" for refusal in applied.refusals):
             rendered = await self._run(front, "upgrade", "--dry-run=server", "--take-ownership", "--output=json")
             applied.refusals += foreign_objects(rendered.output, copy.snapshot, front.release, applied.refusals)

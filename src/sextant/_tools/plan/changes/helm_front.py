@@ -16,6 +16,7 @@ from sextant._systems.kubernetes.apiserver.request.replies import json_reply
 from sextant._systems.kubernetes.controllers import pods
 from sextant._systems.kubernetes.controllers.job import planning as jobs
 from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.changes.front import Front, WriteRequest
 from sextant._tools.plan.changes.inferred_release import RECORD_PREFIX, inferred_records
 from sextant._tools.plan.changes.refusals import refusal_of
@@ -24,9 +25,13 @@ from sextant._tools.plan.redaction import Redactor
 from sextant._tools.plan.rehearsal import Rehearsal
 
 _HOOK = "helm.sh/hook"
-_INFERRED = "Helm's record could not be read, so what the release holds was inferred from the objects' annotations"
-_LOOKUP = "The chart was rendered without the real contents of these, so a restart from a checksum of them may be false"
-_HOOKS = "These hooks were assumed to succeed once started, and whatever their containers create is missing"
+_INFERRED = Caveat(
+    "Helm's record could not be read, so what the release holds was inferred from the objects' annotations"
+)
+_LOOKUP = Caveat(
+    "The chart was rendered without the real contents of these, so a restart from a checksum of them may be false"
+)
+_HOOKS = Caveat("These hooks were assumed to succeed once started, and whatever their containers create is missing")
 
 
 class HelmFront(Front):

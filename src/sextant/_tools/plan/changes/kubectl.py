@@ -24,6 +24,7 @@ from sextant._shared.kube.client.resources import CONFIGMAPS, JOBS, PODS, SECRET
 from sextant._shared.kube.client.rest import DeleteOptions, RestClient
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.snapshot import group
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.changes.argo_hooks import HOOK, is_created_anew
 from sextant._tools.plan.changes.front import Front
 from sextant._tools.plan.changes.programs import TEMPORARY_PREFIX, Exit, find_program, flags, read_input, run
@@ -37,7 +38,7 @@ from sextant._tools.plan.rehearsal import Rehearsal
 
 _OTHER_NAMESPACE = re.compile(r'the namespace from the provided object "([^"]*)" does not match')
 _HOOK_RESOURCES = {resource.kind: resource for resource in (JOBS, PODS, CONFIGMAPS, SECRETS)}
-_ARGO_HOOKS = "These hooks were deleted and created again, as Argo CD does; kubectl alone would be refused"
+_ARGO_HOOKS = Caveat("These hooks were deleted and created again, as Argo CD does; kubectl alone would be refused")
 _PREREQUISITES = ("Namespace", "CustomResourceDefinition")
 
 

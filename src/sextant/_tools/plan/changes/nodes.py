@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.controllers.pods import is_finished
 from sextant._systems.kubernetes.scheduler.selectors import ZONE
 from sextant._systems.kubernetes.scheduler.volumes.storage import ZONE_LABELS
 from sextant._tools.diagnosis.findings import ObjectRef
-from sextant._tools.plan.caveats import SkippedCheck
+from sextant._tools.plan.caveats import Caveat, SkippedCheck
 from sextant._tools.plan.changes.refusals import refusal_of
 from sextant._tools.plan.model import Applied, PlanError, Refusal, Snapshot
 from sextant._tools.plan.redaction import Redactor
@@ -88,13 +88,13 @@ def _nodes(snapshot: Snapshot) -> dict[str, JSONObject]:
     return {meta.name(node): node for node in snapshot.of(NODES)}
 
 
-def _caveats(snapshot: Snapshot) -> list[str]:
+def _caveats(snapshot: Snapshot) -> list[Caveat]:
     if snapshot.namespaces is None:
         return []
     return [
-        SkippedCheck.of(
-            "other namespaces",
+        SkippedCheck(
             "Pods of other namespaces were not moved: they would need room too, and their budgets may block a drain.",
+            what="other namespaces",
         )
     ]
 

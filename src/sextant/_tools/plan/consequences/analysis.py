@@ -16,7 +16,7 @@ from sextant._tools.diagnosis.pods import status_of
 from sextant._tools.diagnosis.snapshot import group
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan import fields
-from sextant._tools.plan.caveats import SkippedCheck, StandingLimit
+from sextant._tools.plan.caveats import Caveat, SkippedCheck, StandingLimit, distinct
 from sextant._tools.plan.consequences import (
     custom_references,
     custom_selection,
@@ -42,7 +42,7 @@ _MISSING_VARIABLE = re.compile(r"\$\{\w[^\s}]*\}\S* does not exist|does not exis
 
 def analyze(
     transition: Transition,
-    caveats: Sequence[str] = (),
+    caveats: Sequence[Caveat] = (),
     problems: Sequence[Entry] = (),
     *,
     scrub: Callable[[str], str] = str,
@@ -54,22 +54,19 @@ def analyze(
     """
     source = transition.source
     applied = transition.applied
-    assumed = [*applied.caveats, *(text for text in caveats if not is_repetition(text, source))]
-    assumed = [text for text in assumed if not is_settled(transition, text)]
+    assumed = [*applied.caveats, *(caveat for caveat in caveats if not is_repetition(caveat, source))]
+    assumed = [caveat for caveat in assumed if not is_settled(transition, caveat)]
     report = Report(
         context=source.context,
         taken_at=f"{datetime.fromtimestamp(source.taken_at - source.clock_lead, UTC):%Y-%m-%dT%H:%M:%SZ}",
         namespaces=source.namespaces,
-        warnings=list(dict.fromkeys(applied.warnings)),
         changes=[*_writes(transition, scrub), *_hook_edits(transition, scrub)],
         notes=list(applied.notes),
         existing=list(applied.existing),
         not_checked=list(applied.not_checked),
         not_seen=list(not_seen(source)),
-        assumptions=list(dict.fromkeys(map(str, assumed))),
+        assumptions=[caveat.text for caveat in distinct(assumed)],
     )
-    absent = (name for name in source.namespaces or () if _is_absent(transition, name))
-    report.warnings += (f"the namespace {name} does not exist" for name in absent)
     undecided = workloads.check(transition, report) if transition.touched else set()
     failing = {entry.object for entry in report.problems}
     report.problems += (entry for entry in problems if entry.object not in failing)
@@ -77,22 +74,11 @@ def analyze(
     _check_refusals(transition, report, undecided)
     unknown_labels.admission(transition, report, undecided)
     if transition.touched:
-        traffic.check(transition, report, undecided)
-        restarts.check(transition, report)
-        worst_moment.check(transition, report)
-        deletions.check(transition, report)
-        harm.check(transition, report, images or {})
-        custom_references.check(transition, report)
-        report.notes += custom_selection.unselected(transition)
-        deletions.check_unused_claims(transition, report)
-        report.notes += _exhausted(transition)
-        report.notes += dict.fromkeys(other_writers.notes(transition))
-        report.not_run += not_run(transition)
+        _check_consequences(transition, report, undecided, images or {})
     if applied.may_expand_variables:
         _doubt_unexpanded(report, applied.left_out)
     report.not_checked = not_checked(transition, report, undecided, assumed)
-    report.standing = [str(text) for text in (*report.warnings, *report.not_run, *assumed) if _is_standing(text)]
-    report.warnings, report.not_run = list(map(str, report.warnings)), list(map(str, report.not_run))
+    _add_caveats(transition, report, assumed)
     namespaces = {ref.namespace for ref in transition.touched}
     report.existing = [entry for entry in report.existing if entry.object.namespace in namespaces]
     order = get_args(Category)
@@ -101,12 +87,36 @@ def analyze(
     return report
 
 
-def _is_standing(text: str) -> bool:
-    """Whether a caveat tells a reviewer nothing new about this change.
+def _check_consequences(
+    transition: Transition, report: Report, undecided: set[ObjectRef], images: Mapping[str, Image | None]
+) -> None:
+    """Run the checks that follow the one of the workloads. Some read what earlier ones have added to the report."""
+    traffic.check(transition, report, undecided)
+    restarts.check(transition, report)
+    worst_moment.check(transition, report)
+    deletions.check(transition, report)
+    harm.check(transition, report, images)
+    custom_references.check(transition, report)
+    report.notes += custom_selection.unselected(transition)
+    deletions.check_unused_claims(transition, report)
+    report.notes += _exhausted(transition)
+    report.notes += dict.fromkeys(other_writers.notes(transition))
 
-    A skipped check is one of the report's gaps if it matters to the change.
+
+def _add_caveats(transition: Transition, report: Report, assumed: Sequence[Caveat]) -> None:
+    """Fill in the report's warnings and programs not run, and list the standing ones of these and of ``assumed``.
+
+    A skipped check counts as standing: if it matters to the change, it is one of the report's gaps too.
     """
-    return isinstance(text, StandingLimit | SkippedCheck)
+    absent = [name for name in transition.source.namespaces or () if _is_absent(transition, name)]
+    warnings = distinct(transition.applied.warnings)
+    warnings += (Caveat(f"the namespace {name} does not exist") for name in absent)
+    programs = list(not_run(transition)) if transition.touched else []
+    report.warnings = [caveat.text for caveat in warnings]
+    report.not_run = [caveat.text for caveat in programs]
+    report.standing = [
+        caveat.text for caveat in (*warnings, *programs, *assumed) if isinstance(caveat, StandingLimit | SkippedCheck)
+    ]
 
 
 def _doubt_unexpanded(report: Report, left_out: Collection[ObjectRef]) -> None:

@@ -16,7 +16,7 @@ from sextant._tools.diagnosis.snapshot import Snapshot as State
 from sextant._tools.diagnosis.snapshot import group
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan.api_groups import is_custom
-from sextant._tools.plan.caveats import StandingLimit
+from sextant._tools.plan.caveats import Caveat, StandingLimit
 from sextant._tools.plan.consequences.admission_requests import Requests
 from sextant._tools.plan.consequences.transition import ROUTE_GROUPS, Transition
 from sextant._tools.plan.gitops.marks import correcting_mark, marks_of
@@ -117,7 +117,8 @@ class Producers:
         return owner if is_custom(owner.group) and not is_deleted and not is_collected else None
 
 
-def not_run(transition: Transition) -> Iterator[str]:
+def not_run(transition: Transition) -> Iterator[Caveat]:
+    """Yield the webhooks, operators and other programs that the change concerns, and that the copy lacks."""
     after = transition.after
     yield from map(StandingLimit, _webhooks(transition, WEBHOOK_KINDS))
     owners = (owner for ref in sorted(transition.touched) if (obj := after.find(ref)) for owner in after.owners(obj))
@@ -125,7 +126,7 @@ def not_run(transition: Transition) -> Iterator[str]:
     for api_group, refs in group((ref.group, ref) for ref in concerned if is_custom(ref.group)).items():
         yield StandingLimit(f"the operator of {api_group}, for {listing(map(located, refs), 3)}")
     yield from _workload_managers(transition)
-    yield from _drift_correctors(transition)
+    yield from map(Caveat, _drift_correctors(transition))
 
 
 def _drift_correctors(transition: Transition) -> Iterator[str]:
@@ -144,7 +145,7 @@ def validating_webhooks(transition: Transition) -> Iterator[Unchecked]:
     return (Unchecked("webhooks", text) for text in _webhooks(transition, ["ValidatingWebhookConfiguration"]))
 
 
-def _workload_managers(transition: Transition) -> Iterator[str]:
+def _workload_managers(transition: Transition) -> Iterator[Caveat]:
     """Name the autoscalers and Flagger's Canaries that the change concerns."""
     kinds = ("HorizontalPodAutoscaler", "VerticalPodAutoscaler", "ScaledObject", *_ROLLOUT_KINDS)
     copied = (obj for resource, found in transition.source.objects.items() if resource.kind in kinds for obj in found)
@@ -160,7 +161,7 @@ def _workload_managers(transition: Transition) -> Iterator[str]:
                 rolls_out = ref.kind in _ROLLOUT_KINDS
                 task = f"rolls out {shown} in its own way" if rolls_out else f"scales {shown} by its load"
                 text = f"{ref} in {ref.namespace}, which {task}"
-                yield text if is_missing or rolls_out else StandingLimit(text)
+                yield Caveat(text) if is_missing or rolls_out else StandingLimit(text)
 
 
 def _webhooks(transition: Transition, kinds: Iterable[str]) -> Iterator[str]:

@@ -55,9 +55,9 @@ _NAMED_BY_PODS = {
 }
 
 
-def is_repetition(caveat: str, snapshot: Snapshot) -> bool:
+def is_repetition(caveat: Caveat, snapshot: Snapshot) -> bool:
     """Whether a caveat of the copy says no more than ``not_seen`` does."""
-    return isinstance(caveat, Caveat) and caveat.unread is not None and not snapshot.has_seen(caveat.unread)
+    return caveat.unread is not None and not snapshot.has_seen(caveat.unread)
 
 
 def needed_but_unseen(transition: Transition) -> Iterator[Unchecked]:

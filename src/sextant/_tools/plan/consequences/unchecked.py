@@ -20,7 +20,7 @@ from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan import gaps
 from sextant._tools.plan.api_groups import is_custom
-from sextant._tools.plan.caveats import SkippedCheck
+from sextant._tools.plan.caveats import Caveat, SkippedCheck
 from sextant._tools.plan.changes.argo_hooks import is_hook
 from sextant._tools.plan.consequences.deletions import goes_with_its_users
 from sextant._tools.plan.consequences.not_run import validating_webhooks
@@ -55,7 +55,7 @@ _INGRESS_ANNOTATION = re.compile(r'metadata\.annotations\["[^/]*(ingress|nginx|h
 
 
 def not_checked(
-    transition: Transition, report: Report, undecided: Collection[ObjectRef], caveats: Collection[str]
+    transition: Transition, report: Report, undecided: Collection[ObjectRef], caveats: Collection[Caveat]
 ) -> list[Unchecked]:
     """Return the gaps to add to the report's own.
 
@@ -79,11 +79,11 @@ def not_checked(
         if not isinstance(caveat, SkippedCheck):
             continue
         if caveat.what != gaps.SCHEMAS or _needs_schema(transition, report, caveat.group_resource):
-            found.append(Unchecked(caveat.what, str(caveat)))
+            found.append(Unchecked(caveat.what, caveat.text))
     return list(dict.fromkeys(found))
 
 
-def is_settled(transition: Transition, caveat: str) -> bool:
+def is_settled(transition: Transition, caveat: Caveat) -> bool:
     """Whether a caveat says that objects were not validated, although a schema was found for them later."""
     if not isinstance(caveat, SkippedCheck) or caveat.what != gaps.SCHEMAS:
         return False

@@ -9,7 +9,7 @@ from sextant._shared.kube.client.rest import RestClient
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan.api_groups import is_custom
-from sextant._tools.plan.caveats import SkippedCheck
+from sextant._tools.plan.caveats import Caveat, SkippedCheck
 from sextant._tools.plan.consequences.transition import REPLICATED_KINDS, Transition
 from sextant._tools.plan.fields import changed, is_only_relabelled
 from sextant._tools.plan.model import Applied, Snapshot
@@ -37,11 +37,13 @@ async def deleted_contents(source: RestClient | None, snapshot: Snapshot, applie
     return entries
 
 
-def caveats(snapshot: Snapshot, applied: Applied, harmless: Collection[ObjectRef] = ()) -> Iterator[str]:
+def caveats(snapshot: Snapshot, applied: Applied, harmless: Collection[ObjectRef] = ()) -> Iterator[Caveat]:
     refs = sorted(ref for ref in applied.written if not ref.namespace and ref.kind != "Namespace")
     refs = [ref for ref in refs if ref not in harmless]
     if refs and snapshot.namespaces is not None:
-        yield SkippedCheck.of("other namespaces", f"Not checked: the effect on other namespaces of {listing(refs, 3)}.")
+        yield SkippedCheck(
+            f"Not checked: the effect on other namespaces of {listing(refs, 3)}.", what="other namespaces"
+        )
 
 
 def relabelled(transition: Transition) -> set[ObjectRef]:

@@ -17,7 +17,7 @@ from sextant._systems.kubernetes.apiserver.admission.plugins.serviceaccount impo
 from sextant._systems.kubernetes.apiserver.objects.resources import ResourceRegistry
 from sextant._systems.kubernetes.apiserver.server import ApiServer
 from sextant._tools.plan import gaps
-from sextant._tools.plan.caveats import SkippedCheck
+from sextant._tools.plan.caveats import Caveat, SkippedCheck
 from sextant._tools.plan.copy.mirror import Mirror
 from sextant._tools.plan.copy.mutations import ReplayedMutations
 from sextant._tools.plan.model import Snapshot
@@ -44,12 +44,12 @@ class Assumptions:
 
     def __init__(self, snapshot: Snapshot, mirror: Mirror) -> None:
         self.snapshot = snapshot
-        self.caveats: list[str] = []
+        self.caveats: list[Caveat] = []
         self.observations = Observations()
         self.mirror = mirror
 
-    def note(self, caveat: str) -> None:
-        if caveat not in self.caveats:
+    def note(self, caveat: Caveat) -> None:
+        if all(known.text != caveat.text for known in self.caveats):
             self.caveats.append(caveat)
 
     def assumes(self, resource: ResourceType, namespace: str, name: str) -> bool:
@@ -57,7 +57,7 @@ class Assumptions:
         if self.snapshot.has_seen(resource, namespace) or self.mirror.has(resource, namespace, name):
             return False
         key = f"{namespace}/{name}" if namespace else name
-        self.note(f"{resource.kind} {key} could not be read: it is assumed to exist and to be suitable.")
+        self.note(Caveat(f"{resource.kind} {key} could not be read: it is assumed to exist and to be suitable."))
         return True
 
     def relax_references(self, part: Any, namespace: str) -> None:
@@ -120,14 +120,16 @@ class _WriteCaveats(BasePlugin):
         if name in self._schemaless:
             text = f"The schema of {name} is unknown: they were not validated."
             unread = resources.CUSTOMRESOURCEDEFINITIONS
-            self._note(SkippedCheck.of(gaps.SCHEMAS, text, group_resource=name, unread=unread))
+            self._note(SkippedCheck(text, what=gaps.SCHEMAS, group_resource=name, unread=unread))
         elif name in self._converted and version != self._copied_versions.get(name, version):
-            self._note(f"The conversion webhook of {name} was not called: {version} may show changes that are none.")
+            self._note(
+                Caveat(f"The conversion webhook of {name} was not called: {version} may show changes that are none.")
+            )
         elif name == "pods" and f"{request.namespace}/{request.name}" in self._other_pods:
             self._note(
-                SkippedCheck.of(
-                    "other namespaces",
+                SkippedCheck(
                     "Pods of namespaces that were not copied are disrupted too. No room was kept to replace them.",
+                    what="other namespaces",
                 )
             )
 

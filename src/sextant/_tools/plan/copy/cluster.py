@@ -94,7 +94,7 @@ class CopiedCluster(Cluster):
         config = self._scheduler
         file = self._scheduler.configuration
         if file.extenders:
-            self.assumptions.note(SkippedCheck.of("scheduling", "The scheduler's extenders were not called."))
+            self.assumptions.note(SkippedCheck("The scheduler's extenders were not called.", what="scheduling"))
         specs = (pod["spec"] for pod in self._snapshot.of(PODS) if pod["spec"].get("nodeName"))
         names = {config.name, *(spec.get("schedulerName", config.name) for spec in specs)}
         names -= {fargate.SCHEDULER, *(profile.scheduler_name for profile in file.profiles)}

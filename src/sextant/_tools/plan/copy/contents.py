@@ -10,12 +10,13 @@ from sextant._shared.kube.client.resources import NAMESPACES, NODES, PERSISTENTV
 from sextant._shared.kube.kinds.kinds import catalog
 from sextant._systems.kubernetes.node.machine.registration import healthy_conditions
 from sextant._tools.plan.admission_inputs import unreadable_parameters
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.copy.skew import adapted
 from sextant._tools.plan.copy.stand_ins import volume_for
 from sextant._tools.plan.model import Snapshot
 
 
-def contents(snapshot: Snapshot, note: Callable[[str], None]) -> dict[ResourceType, list[JSONObject]]:
+def contents(snapshot: Snapshot, note: Callable[[Caveat], None]) -> dict[ResourceType, list[JSONObject]]:
     """Return the objects to store. ``note`` receives a caveat for what is left out."""
     found = dict(snapshot.objects)
     found.pop(resources.VOLUMEATTACHMENTS, None)  # nothing would detach them, and they count against nodes' limits

@@ -218,7 +218,9 @@ class Kubelets(StandIn):
         name = meta.name(pod)
         namespace = meta.namespace(pod)
         if foreign := [finalizer for finalizer in meta.finalizers(pod) if finalizer not in _BUILT_IN_FINALIZERS]:
-            self._assumptions.note(f"An operator is assumed to remove {', '.join(foreign)} from the pods that stop.")
+            self._assumptions.note(
+                Caveat(f"An operator is assumed to remove {', '.join(foreign)} from the pods that stop.")
+            )
             patch = {"metadata": {"$deleteFromPrimitiveList/finalizers": foreign}}
             await self._client.patch(PODS, name, patch, namespace, content_type=STRATEGIC_PATCH)
         if meta.finalizers(pod) and not pods.is_finished(pod):
@@ -265,7 +267,7 @@ class Kubelets(StandIn):
         rejection = forbidden_sysctl(pod, self._allowed_sysctls)
         name = pod["spec"]["nodeName"]
         if rejection:
-            self._assumptions.note("Nodes are assumed to allow only the unsafe sysctls that running pods use.")
+            self._assumptions.note(Caveat("Nodes are assumed to allow only the unsafe sysctls that running pods use."))
         elif not _was_scheduled(pod) and self._snapshot.has_seen(NODES) and (node := self._stores[NODES].get(name)):
             others = filter(pods.is_active, self._stores[PODS].by_index(NODE_INDEX, name))
             rejection = admit(pod, (other for other in others if meta.uid(other) != meta.uid(pod)), node)
@@ -275,21 +277,22 @@ class Kubelets(StandIn):
     def _note_caveats(self, pod: JSONObject) -> None:
         note = self._assumptions.note
         for gate in pod["spec"].get("readinessGates") or ():
-            note(f"New pods are assumed to pass the readiness gate {gate['conditionType']}.")
+            note(Caveat(f"New pods are assumed to pass the readiness gate {gate['conditionType']}."))
         if _certificate_projections(pod):
-            note("No signer was run: the certificates that new pods mount are assumed to be issued.")
+            note(Caveat("No signer was run: the certificates that new pods mount are assumed to be issued."))
         if has_resource_claims(pod) and (gap := allocation_gap(self._snapshot)):
             self._assumptions.observations.not_checked.append((pod, Unchecked("devices", gap)))
         if (scheduler := pod["spec"]["schedulerName"]) not in {"default-scheduler", fargate.SCHEDULER}:
-            note(SkippedCheck.of("scheduling", f"The scheduler {scheduler} was not run: Sextant's placed its pods."))
+            note(SkippedCheck(f"The scheduler {scheduler} was not run: Sextant's placed its pods.", what="scheduling"))
         if not self._snapshot.has_seen(NODES):
             return
         if self._snapshot.other_pods is None:
-            note("The pods of other namespaces could not be read: nodes may have less room than assumed.")
+            note(Caveat("The pods of other namespaces could not be read: nodes may have less room than assumed."))
         if claims_of_pod(pod) and not self._snapshot.has_seen(PERSISTENTVOLUMES):
             note(
-                Caveat.for_lack_of(
-                    PERSISTENTVOLUMES, "PersistentVolumes could not be read: every node is assumed to reach them."
+                Caveat(
+                    "PersistentVolumes could not be read: every node is assumed to reach them.",
+                    unread=PERSISTENTVOLUMES,
                 )
             )
 

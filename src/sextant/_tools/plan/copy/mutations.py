@@ -11,6 +11,7 @@ from sextant._shared.kube.kinds.podresources import pod_resources
 from sextant._systems.kubernetes.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant._systems.kubernetes.apiserver.persistence.encoded import copy
 from sextant._systems.kubernetes.controllers.history import HASH_LABEL, hash_of, template_of
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.model import Snapshot
 
 _CONTAINER_LISTS = ("initContainers", "containers")
@@ -24,7 +25,7 @@ class ReplayedMutations(BasePlugin):
 
     name = "ReplayedMutations"
 
-    def __init__(self, snapshot: Snapshot, note: Callable[[str], None]) -> None:
+    def __init__(self, snapshot: Snapshot, note: Callable[[Caveat], None]) -> None:
         self._snapshot = snapshot
         self._note = note
 
@@ -48,7 +49,9 @@ class ReplayedMutations(BasePlugin):
         for toleration in tolerations:
             if toleration not in (present := spec.get("tolerations") or []):
                 spec["tolerations"] = [*present, dict(toleration)]
-                self._note(f"Admission is assumed to let new pods tolerate {toleration.get('key') or 'any taint'}.")
+                self._note(
+                    Caveat(f"Admission is assumed to let new pods tolerate {toleration.get('key') or 'any taint'}.")
+                )
 
     def _inject(self, spec: JSONObject, admitted: JSONObject, template: JSONObject) -> None:
         declared = {
@@ -62,7 +65,7 @@ class ReplayedMutations(BasePlugin):
                 if container["name"] not in declared:
                     sidecar = {key: value for key, value in container.items() if key not in _REFERRING_FIELDS}
                     spec[field] = [*(spec.get(field) or ()), copy(sidecar)]
-                    self._note(f"The container {container['name']} is assumed to be injected as before.")
+                    self._note(Caveat(f"The container {container['name']} is assumed to be injected as before."))
 
     @cached_property
     def _samples(self) -> dict[tuple[str, str], tuple[JSONObject, JSONObject]]:

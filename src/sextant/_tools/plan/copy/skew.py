@@ -23,6 +23,7 @@ from sextant._shared.kube.kinds.versions.profile import DEFAULT_PROFILE, VERSION
 from sextant._systems.kubernetes.apiserver.health import KUBERNETES_VERSION
 from sextant._systems.kubernetes.apiserver.persistence.encoded import copy
 from sextant._systems.kubernetes.controllers.history import HASH_LABEL, hash_of, in_order, template_of
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.model import Snapshot
 
 _GENERATED = {PODS, REPLICASETS, CONTROLLERREVISIONS, ENDPOINTSLICES}
@@ -30,7 +31,7 @@ _GENERATED = {PODS, REPLICASETS, CONTROLLERREVISIONS, ENDPOINTSLICES}
 
 
 def adapted(
-    resource: ResourceType, objects: list[JSONObject], snapshot: Snapshot, note: Callable[[str], None]
+    resource: ResourceType, objects: list[JSONObject], snapshot: Snapshot, note: Callable[[Caveat], None]
 ) -> list[JSONObject]:
     """Return objects as this server would have stored them: with its defaults, and without fields unknown to it."""
     built_in = catalog().by_gvr(resource.group, resource.version, resource.plural)
@@ -42,7 +43,7 @@ def adapted(
     def canonical(obj: JSONObject) -> JSONObject:
         obj = copy(obj)
         if is_newer and _prune(obj, built_in.schema):
-            note(f"Fields that are newer than Kubernetes {KUBERNETES_VERSION} were left out of the copy.")
+            note(Caveat(f"Fields that are newer than Kubernetes {KUBERNETES_VERSION} were left out of the copy."))
         defaults.canonicalize(gvk, obj)
         return obj
 

@@ -167,7 +167,9 @@ class Autoscaler(StandIn):
             other["spec"]["scaleTargetRef"] for other in self._stores[self.resource].by_index("namespace", namespace)
         ]
         if sum((other["kind"], other["name"]) == (target["kind"], target["name"]) for other in rivals) > 1:
-            self._assumptions.note(f"Several autoscalers compete for {namespace}/{target['name']}: none was run.")
+            self._assumptions.note(
+                Caveat(f"Several autoscalers compete for {namespace}/{target['name']}: none was run.")
+            )
             return
         for kind in self.reads:
             if kind.kind == target["kind"] and (workload := self._stores[kind].get(f"{namespace}/{target['name']}")):
@@ -187,7 +189,7 @@ class BlindScheduler(StandIn):
     async def reconcile(self, pod: JSONObject) -> None:
         if not (pod["spec"].get("nodeName") or pod["spec"].get("schedulingGates") or meta.deletion_timestamp(pod)):
             self._assumptions.note(
-                Caveat.for_lack_of(NODES, "Nodes could not be read: every new pod is assumed to fit on one.")
+                Caveat("Nodes could not be read: every new pod is assumed to fit on one.", unread=NODES)
             )
             target = {"kind": "Node", "name": target_node(pod) or min(self._stores[NODES].keys())}
             binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": meta.name(pod)}, "target": target}

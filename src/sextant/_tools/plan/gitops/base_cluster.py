@@ -17,7 +17,7 @@ from sextant._shared.kube.kinds import bootstrap
 from sextant._shared.kube.kinds.kinds import catalog
 from sextant._shared.kube.kinds.versions.profile import profile_of
 from sextant._tools.diagnosis.findings import ObjectRef
-from sextant._tools.plan.caveats import StandingLimit
+from sextant._tools.plan.caveats import Caveat, StandingLimit
 from sextant._tools.plan.changes.discovery import served
 from sextant._tools.plan.copy.contents import completed
 from sextant._tools.plan.gitops import outside, reach
@@ -77,7 +77,7 @@ class BaseCluster:
         self, empty: Snapshot, base: Commit, head: Commit, impact: Impact, tree: Path | None, *, is_whole: bool
     ) -> None:
         self.not_checked: list[Unchecked] = []
-        self.caveats: list[str] = []
+        self.caveats: list[Caveat] = []
         self.refusals: list[Refusal] = []
         self.awaiting_namespace: list[JSONObject] = []
         """The stand-ins whose namespaces only the commit creates."""

@@ -16,7 +16,7 @@ from sextant._shared.kube.client.rest import RestClient
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan import gaps
-from sextant._tools.plan.caveats import StandingLimit
+from sextant._tools.plan.caveats import Caveat, StandingLimit
 from sextant._tools.plan.changes.programs import TEMPORARY_PREFIX
 from sextant._tools.plan.gitops import demands, placeholders, schemas
 from sextant._tools.plan.gitops.argo.application_sets import ApplicationSets
@@ -93,7 +93,7 @@ class GitOps:
         self._refused_in_base: list[Refusal] = []
         self._awaiting_namespace: list[JSONObject] = []
         self._not_checked: list[Unchecked] = []
-        self._caveats: list[str] = []
+        self._caveats: list[Caveat] = []
 
     async def prepare(self) -> Sequence[str]:
         if not (self._folder.is_dir() or self._folder.is_file()):
@@ -153,7 +153,7 @@ class GitOps:
             written=writes.written,
             manifests=writes.manifests,
             versions=writes.versions,
-            warnings=[StandingLimit(text) if _OWN_FINALIZER.search(text) else text for text in writes.warnings],
+            warnings=[StandingLimit(one.text) if _OWN_FINALIZER.search(one.text) else one for one in writes.warnings],
             caveats=[*_new_root(walks), *applied.caveats, *writes.caveats, *self._caveats],
             not_checked=list(map(digests.tied, dict.fromkeys(not_checked))),
             inputs_of=digests.of_object,
@@ -247,9 +247,9 @@ def _rule_out(applied: Applied, impact: Impact, writer: Writer) -> None:
             applied.caveats.append(StandingLimit(demands.ASSUMPTION))
 
 
-def _new_root(walks: Walks) -> Iterator[str]:
+def _new_root(walks: Walks) -> Iterator[Caveat]:
     if walks.base and is_new_root(walks.base):
-        yield (
+        yield Caveat(
             f"The root {next(iter(walks.base)).name} is new, so all that it deploys is taken to be new too. "
             "If it is deployed already, compare with a commit that has it."
         )

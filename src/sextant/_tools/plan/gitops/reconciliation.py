@@ -15,6 +15,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.diagnosis.wording import listing
 from sextant._tools.plan.api_groups import is_custom
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.changes.chart_values import read_chart, unread_values
 from sextant._tools.plan.gaps import UnknownDeployment
 from sextant._tools.plan.gitops.convergence import Convergence
@@ -223,7 +224,7 @@ class Reconciliation:
             applied.not_checked += runner.not_checked
             applied.refusals += runner.deadlocks
             if runner.refusals and ref in self._guessed_methods and outcome.policy.is_server_side(outcome.owner):
-                applied.caveats.append(f"How {ref} was last applied is unknown; {_AS_INSTALLED}")
+                applied.caveats.append(Caveat(f"How {ref} was last applied is unknown; {_AS_INSTALLED}"))
             for refusal in runner.refusals:
                 if self._may_be_served(refusal):
                     reason = f"{refusal.message}, as far as can be seen here"

@@ -10,6 +10,7 @@ from sextant._shared.kube.kinds.workloads.rollout import is_awaited, is_rolled_o
 from sextant._systems.kubernetes.controllers import pods
 from sextant._systems.kubernetes.controllers.job import planning as jobs
 from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.gitops.flux.owners import with_metadata
 from sextant._tools.plan.gitops.model import Policy, Step, digest
 from sextant._tools.plan.gitops.secrets import is_encrypted
@@ -18,7 +19,7 @@ from sextant._tools.plan.model import Refusal
 from sextant._tools.plan.report import Unchecked
 from sextant._tools.simulation.outcomes import ANNOTATION_PREFIX
 
-_HOOKS = "These hooks were assumed to succeed once started, and whatever their containers create is missing"
+_HOOKS = Caveat("These hooks were assumed to succeed once started, and whatever their containers create is missing")
 _DEADLOCK = "it gets ready only with an object of a later wave, and that wave waits until it is ready"
 _IS_FINISHED = {("batch", "Job"): jobs.is_finished, ("", "Pod"): pods.is_finished}
 

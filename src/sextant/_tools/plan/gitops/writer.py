@@ -20,7 +20,7 @@ from sextant._shared.kube.client.rest import APPLY_PATCH, JSON, MERGE_PATCH, STR
 from sextant._shared.wire.http.messages import Headers, Peer, Request
 from sextant._tools.diagnosis.findings import ObjectRef
 from sextant._tools.plan import gaps
-from sextant._tools.plan.caveats import SkippedCheck
+from sextant._tools.plan.caveats import Caveat, SkippedCheck
 from sextant._tools.plan.changes.discovery import served
 from sextant._tools.plan.changes.front import Front, WriteRequest
 from sextant._tools.plan.changes.inferred_release import managed_part
@@ -58,7 +58,7 @@ class Writer(Front):
             return replace(write, body=self.redactor.secret(write.body))
         return super()._redacted(write, old)
 
-    def assume(self, caveat: str, ref: ObjectRef) -> None:
+    def assume(self, caveat: Caveat, ref: ObjectRef) -> None:
         is_about_reading = isinstance(caveat, SkippedCheck) and caveat.what == gaps.UNREAD_OBJECTS
         if not (self.is_of_commit and is_about_reading):  # the base commit says which objects exist
             super().assume(caveat, ref)

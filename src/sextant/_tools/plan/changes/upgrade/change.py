@@ -11,6 +11,7 @@ from sextant._shared.kube.client.resources import NODES, PODS
 from sextant._shared.kube.client.rest import DeleteOptions, RestClient
 from sextant._systems.kubernetes.controllers.nodes.health import ready_status
 from sextant._tools.diagnosis.findings import ObjectRef
+from sextant._tools.plan.caveats import Caveat
 from sextant._tools.plan.changes.nodes import drain
 from sextant._tools.plan.changes.upgrade.apis import RemovedApis
 from sextant._tools.plan.changes.upgrade.removals import KNOWN_UP_TO
@@ -52,7 +53,7 @@ class Upgrade:
             raise PlanError(f"1.{target} is older than the cluster, which has {reported}")
         if target > current + 1:
             applied.warnings.append(
-                f"a control plane cannot skip a minor version: this takes {target - current} upgrades"
+                Caveat(f"a control plane cannot skip a minor version: this takes {target - current} upgrades")
             )
         if target > max(current, KNOWN_UP_TO):
             applied.not_checked.append(Unchecked("removed APIs", f"they are known only up to 1.{KNOWN_UP_TO}"))
