@@ -119,6 +119,13 @@ def values_with_stray_characters(snapshot: Snapshot, pod: JSONObject) -> Iterato
 
 def unsaved_data(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
     """Describe volumes that no container mounts, and databases that are split or have restarted without storage."""
+    yield from _unmounted_volumes(pod)
+    for container in containers(pod):
+        yield from _split_database(snapshot, container)
+        yield from _transient_database(snapshot, container)
+
+
+def _unmounted_volumes(pod: JSONObject) -> Iterator[str]:
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
     specs = [container.spec for container in containers(pod)]
     used = {one["name"] for spec in specs for key in ("volumeMounts", "volumeDevices") for one in spec.get(key) or ()}
@@ -127,24 +134,32 @@ def unsaved_data(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
             yield f"no container mounts volume {name}, so nothing is stored in claim {claim.get('claimName')}"
         elif name not in used and volume.keys() & {"configMap", "secret", "hostPath"}:
             yield f"no container mounts volume {name}"
-    owner = snapshot.find(workload(snapshot, pod)) or pod
-    for container in containers(pod):
-        is_store = data_folder(container) or (container.image_name == "redis" and container.spec.get("ports"))
-        if is_store and owner["kind"] == "Deployment" and (count := status_of(owner).get("readyReplicas", 0)) > 1:
-            yield f"{container.title} runs in {count} replicas of a Deployment, which probably do not share their data"
-        paths = [
-            f"{mount['mountPath'].rstrip('/')}/"
-            for mount in container.mounts
-            if _TRANSIENT_VOLUMES.isdisjoint(volumes.get(mount["name"], ()))
-        ]
-        yield from _missed_by_postgres(container, paths)
-        folder = data_folder(container)
-        is_saved = any(path.startswith(f"{folder}/") or f"{folder}/".startswith(path) for path in paths)
-        if folder and not is_saved and _has_restarted(snapshot, container):
-            yield (
-                f"{container.title} was started anew, and its usual data folder {folder} is on no persistent "
-                "volume: earlier data may be lost"
-            )
+
+
+def _split_database(snapshot: Snapshot, container: Container) -> Iterator[str]:
+    """Describe a database that runs in several replicas of a Deployment."""
+    owner = snapshot.find(workload(snapshot, container.pod)) or container.pod
+    is_store = data_folder(container) or (container.image_name == "redis" and container.spec.get("ports"))
+    if is_store and owner["kind"] == "Deployment" and (count := status_of(owner).get("readyReplicas", 0)) > 1:
+        yield f"{container.title} runs in {count} replicas of a Deployment, which probably do not share their data"
+
+
+def _transient_database(snapshot: Snapshot, container: Container) -> Iterator[str]:
+    """Describe a database whose data folder is on no persistent volume."""
+    volumes = {volume["name"]: volume for volume in container.pod["spec"].get("volumes") or ()}
+    paths = [
+        f"{mount['mountPath'].rstrip('/')}/"
+        for mount in container.mounts
+        if _TRANSIENT_VOLUMES.isdisjoint(volumes.get(mount["name"], ()))
+    ]
+    yield from _missed_by_postgres(container, paths)
+    folder = data_folder(container)
+    is_saved = any(path.startswith(f"{folder}/") or f"{folder}/".startswith(path) for path in paths)
+    if folder and not is_saved and _has_restarted(snapshot, container):
+        yield (
+            f"{container.title} was started anew, and its usual data folder {folder} is on no persistent "
+            "volume: earlier data may be lost"
+        )
 
 
 def _missed_by_postgres(container: Container, persistent: list[str]) -> Iterator[str]:

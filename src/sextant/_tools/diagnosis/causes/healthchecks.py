@@ -39,15 +39,12 @@ def healthcheck_of(app: App) -> JSONObject:
 
 
 def _judge(app: App) -> Iterator[Finding]:
+    """Yield the finding for an app's healthcheck if that fails."""
     snapshot = app.snapshot
     container = app.container
     probe = healthcheck_of(app)
     health = app.health
-    events = container_events(snapshot, container, "Unhealthy")
-    if health is Health.NONE:  # only recent events tell
-        kinds = ("Liveness",) if container.status.get("ready") else ("Liveness", "Readiness")
-        recent = (one for one in events if snapshot.age(last_seen(one)) < 2 * probe.get("periodSeconds", 10))
-        events = [event for event in recent if event.get("message", "").startswith(kinds)]
+    events = _failed_checks(app)
     if health is Health.HEALTHY or not (events or app.state or health is Health.UNHEALTHY):
         return
     output = events[-1].get("message", "").partition(": ")[2] if events else ""
@@ -59,12 +56,7 @@ def _judge(app: App) -> Iterator[Finding]:
     has_given_up = health is Health.UNHEALTHY or (
         health is Health.NONE and any(one.get("count", 1) >= _DEFAULT_RETRIES for one in events)
     )
-    fault = _missing_program(output)
-    if has_given_up or app.uptime > _SETTLING_SECONDS:
-        fault = fault or _wrong_address(app, test, output, has_given_up=has_given_up)
-    if has_given_up:
-        fault = fault or _misread(words, output) or _refused_request(output)
-    if fault:
+    if fault := _fault(app, words, test, output, has_given_up=has_given_up):
         step = f"{fault[1]} It is set in {app.file}" + app.worded(", or by the image's HEALTHCHECK.", ".")
         finding = app.finding(
             f"its {app.worded('healthcheck', 'probe')} fails: {fault[0]}", step, *evidence, *app.listening.evidence
@@ -75,6 +67,27 @@ def _judge(app: App) -> Iterator[Finding]:
     else:
         return
     yield replace(finding, severity="warning") if container.status.get("ready") else replace(finding, rule="probe")
+
+
+def _failed_checks(app: App) -> list[JSONObject]:
+    """Return the events of an app's failed checks. If it has no health status, only recent ones tell."""
+    events = container_events(app.snapshot, app.container, "Unhealthy")
+    if app.health is not Health.NONE:
+        return events
+    kinds = ("Liveness",) if app.container.status.get("ready") else ("Liveness", "Readiness")
+    period = healthcheck_of(app).get("periodSeconds", 10)
+    recent = (event for event in events if app.snapshot.age(last_seen(event)) < 2 * period)
+    return [event for event in recent if event.get("message", "").startswith(kinds)]
+
+
+def _fault(app: App, words: list[str], test: str, output: str, *, has_given_up: bool) -> tuple[str, str] | None:
+    """Return what is wrong with the check itself, and the next step. Some faults count only after a while."""
+    fault = _missing_program(output)
+    if has_given_up or app.uptime > _SETTLING_SECONDS:
+        fault = fault or _wrong_address(app, test, output, has_given_up=has_given_up)
+    if has_given_up:
+        fault = fault or _misread(words, output) or _refused_request(output)
+    return fault
 
 
 def _missing_program(output: str) -> tuple[str, str] | None:

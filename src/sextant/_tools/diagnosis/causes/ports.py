@@ -102,7 +102,7 @@ def _loopback(app: App) -> Finding | None:
 
 
 def _closed(app: App) -> Finding | None:
-    snapshot = app.snapshot
+    """Explain a published, probed or called port on which the app does not listen."""
     targets = _unserved_targets(app)
     known = app.listening
     if not targets and not app.sockets and not known.reachable:
@@ -110,21 +110,34 @@ def _closed(app: App) -> Finding | None:
         targets = [flow.port for flow in flows if flow and flow.outcome is Outcome.REFUSED]
     if not targets or app.uptime < _SETTLING_SECONDS:
         return None
-    published = next((port.published for port in app.ports if port.target == targets[0]), targets[0])
     if others := [port for port in known.reachable or known.loopback if port not in PEER_PORTS]:
-        if not app.ports and (mismatch := port_mismatch(app.container.spec, app.sockets)):
-            expectation, _, remedy = mismatch.partition(": ")
-            cause = f"it listens on {listing(others)}, but {expectation}"
-            return app.finding(cause, f"Make it {remedy}.", *known.evidence)
-        actual = published if published in others else others[0]
-        cause = f"ports leads to its port {targets[0]}, but it listens on {listing(others)}"
-        step = f"Write '{published}:{actual}' under ports in {app.file}, or make it listen on {targets[0]}."
-        step += "" if known.reachable else " It must also listen on 0.0.0.0, not on 127.0.0.1."
-        return app.finding(cause, step, *known.evidence)
+        return _listens_elsewhere(app, targets[0], others)
+    return _listens_nowhere(app, targets[0])
+
+
+def _listens_elsewhere(app: App, target: int | str, others: list[int]) -> Finding:
+    """Explain an app that listens on the ``others``, and not on the port ``target``."""
+    known = app.listening
+    if not app.ports and (mismatch := port_mismatch(app.container.spec, app.sockets)):
+        expectation, _, remedy = mismatch.partition(": ")
+        cause = f"it listens on {listing(others)}, but {expectation}"
+        return app.finding(cause, f"Make it {remedy}.", *known.evidence)
+    published = next((port.published for port in app.ports if port.target == target), target)
+    actual = published if published in others else others[0]
+    cause = f"ports leads to its port {target}, but it listens on {listing(others)}"
+    step = f"Write '{published}:{actual}' under ports in {app.file}, or make it listen on {target}."
+    if not known.reachable:
+        step += " It must also listen on 0.0.0.0, not on 127.0.0.1."
+    return app.finding(cause, step, *known.evidence)
+
+
+def _listens_nowhere(app: App, target: int | str) -> Finding | None:
+    """Explain an app that has opened no port, unless it still starts or is meant to idle."""
+    snapshot = app.snapshot
     is_prompt = app.container.spec.get("tty") and not app.words and not log_lines(app)[3:]
     if app.uptime < _SLOW_START_SECONDS or is_prompt or _IDLE.search(" ".join(app.words)):
         return None
-    cause = f"it has run for {span_of_time(app.uptime)}, but nothing listens on its port {targets[0]}"
+    cause = f"it has run for {span_of_time(app.uptime)}, but nothing listens on its port {target}"
     step = f"See what it waits for, and whether its command starts the server: {app.command('logs')}"
     if is_initializing(app):
         cause += ": it still initializes its database"

@@ -35,6 +35,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _idle(app: App) -> Finding | None:
+    """Explain an app that does not run although it has not crashed."""
     container = app.container
     if not app.is_started:
         return _not_started(app)
@@ -47,12 +48,17 @@ def _idle(app: App) -> Finding | None:
     has_finished = container.terminated.get("exitCode") == 0 and not failed_exit(app.snapshot, container)
     if not has_finished or app.ref.kind == "Job":
         return None
+    return _finished(app)
+
+
+def _finished(app: App) -> Finding | None:
+    """Explain a service whose command has ended with code 0, unless another service waits for just that."""
     goals = {other.dependencies.get(app) for other in app.others}
     if "service_completed_successfully" in goals:
         return None
     is_awaited = "service_healthy" in goals
     cause = "its command has ended with code 0, so it no longer runs"
-    tail = log_of(app.snapshot, container)
+    tail = log_of(app.snapshot, app.container)
     complaint = tail.complaint if tail else ""
     if reason := complaint or why_it_ends(app):
         cause += f": {reason}"

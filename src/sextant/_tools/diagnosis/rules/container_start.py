@@ -110,38 +110,48 @@ def start_failure(snapshot: Snapshot, container: Container) -> str:
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for container in snapshot.derived(troubled_containers):
         message = start_failure(snapshot, container)
-        if not message or _MISSING_REFERENCE.search(message):
-            continue
-        memory = str(container.limit("memory") or "")
-        named = re.search(r'exec:? \\?"?([^"\\:]+)', message)
-        command = named[1] if named else next(iter(container.spec.get("command") or ()), "")
-        cause = shorten(message.rpartition(": ")[2])
-        step = "Correct the container's spec as the message says."
-        is_about_volume = "volume" in cause  # in the kubelet's or the runtime's words
-        for pattern, template, remedy in _FAILURES:
-            if re.search(pattern, message):
-                cause = template.format(command=f'"{shorten(command, 80)}"', memory=memory or None)
-                step = remedy
-                is_about_volume = template in (_NOT_SHARED, _NO_MOUNT_POINT, _CANNOT_MOUNT)
-                break
-        else:
-            if memory.endswith("m") or (memory.isdecimal() and len(memory) < 7):
-                cause = f"its memory limit of {memory} is too low"
-                step = _LOW_MEMORY
-                is_about_volume = False
-        if is_about_volume and (involved := _mounts_named(container, message)):
-            cause += f" ({listing(involved)})"
-        evidence = [Evidence("status", shorten(message, 600), ObjectRef.of(container.pod), container.name)]
-        path = container.spec.get("workingDir", "")
-        path = f"{path}/" if "chdir" in message else posixpath.normpath(posixpath.join(path, command))
-        hiding = shadowing_mounts(container, path) if "/" in command or "chdir" in message else []
-        evidence += hiding
-        if hiding and "no such file" in message:
-            cause = f"{cause.removesuffix(' in the image')}: {hiding[-1].text}"
-            step = f"{UNHIDE} If not, correct the path or add the file to the volume."
-            evidence += (Evidence("spec", text) for text in mounted_sources(snapshot, container, path))
-        cause = f"{container.title} cannot start: {cause}"
-        yield pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=[ObjectRef.of(container.pod)])
+        if message and not _MISSING_REFERENCE.search(message):
+            yield _explain(snapshot, container, message)
+
+
+def _explain(snapshot: Snapshot, container: Container, message: str) -> Finding:
+    """Return the finding for a failed start, with the mounts that may hide its command or its working directory."""
+    named = re.search(r'exec:? \\?"?([^"\\:]+)', message)
+    command = named[1] if named else next(iter(container.spec.get("command") or ()), "")
+    cause, step = _translate(container, message, command)
+    evidence = [Evidence("status", shorten(message, 600), ObjectRef.of(container.pod), container.name)]
+    path = container.spec.get("workingDir", "")
+    path = f"{path}/" if "chdir" in message else posixpath.normpath(posixpath.join(path, command))
+    hiding = shadowing_mounts(container, path) if "/" in command or "chdir" in message else []
+    evidence += hiding
+    if hiding and "no such file" in message:
+        cause = f"{cause.removesuffix(' in the image')}: {hiding[-1].text}"
+        step = f"{UNHIDE} If not, correct the path or add the file to the volume."
+        evidence += (Evidence("spec", text) for text in mounted_sources(snapshot, container, path))
+    cause = f"{container.title} cannot start: {cause}"
+    return pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=[ObjectRef.of(container.pod)])
+
+
+def _translate(container: Container, message: str, command: str) -> tuple[str, str]:
+    """Return the cause and the next step for the kubelet's or the runtime's message."""
+    memory = str(container.limit("memory") or "")
+    for pattern, template, step in _FAILURES:
+        if re.search(pattern, message):
+            cause = template.format(command=f'"{shorten(command, 80)}"', memory=memory or None)
+            if template in (_NOT_SHARED, _NO_MOUNT_POINT, _CANNOT_MOUNT):
+                cause = _with_mounts(cause, container, message)
+            return cause, step
+    if memory.endswith("m") or (memory.isdecimal() and len(memory) < 7):
+        return f"its memory limit of {memory} is too low", _LOW_MEMORY
+    cause = shorten(message.rpartition(": ")[2])
+    if "volume" in cause:
+        cause = _with_mounts(cause, container, message)
+    return cause, "Correct the container's spec as the message says."
+
+
+def _with_mounts(cause: str, container: Container, message: str) -> str:
+    involved = _mounts_named(container, message)
+    return f"{cause} ({listing(involved)})" if involved else cause
 
 
 def _mounts_named(container: Container, message: str) -> list[str]:

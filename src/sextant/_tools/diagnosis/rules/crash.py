@@ -94,16 +94,10 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
     """Return the finding for a container's last exit, with the remedy that its log suggests."""
     ended = container.last_exit
     tail = log_of(snapshot, container)
-    pod = ObjectRef.of(container.pod)
     code = ended.get("exitCode", 0)
     lines = [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
     line, signature = _deciding_line(tail, lines)
-    status = f"exit code {code}, restarts: {container.status.get('restartCount', 0)}"
-    evidence = [Evidence("status", status, pod, container.name), *quote_log(tail)]
-    if tail and line in tail.lines and line[:100] not in evidence[-1].text:
-        evidence[1:1] = quote_log(tail, line)
-    if not lines:
-        evidence.append(Evidence("log", "the log of that run is empty, or could not be read", pod, container.name))
+    evidence = _exit_evidence(container, tail, line, has_output=bool(lines))
     step = f"{WHOLE_LOG} {container.logs_command}{' --previous' if tail and tail.previous else ''}"
     if code == 0 and not (signature and line in lines[-2:]) and not (tail and tail.complaint):
         cause = f"{container.title} finishes with code 0, and restartPolicy Always starts it again and again"
@@ -115,24 +109,50 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
         if line:
             cause += f": {shorten(with_detail(line, lines))}"
         evidence += configuration_hints(snapshot, container, line, signature)
-        if code == 126 and signature and signature.name == "permission":
-            step = "The file probably lacks the execute bit: chmod +x it in the image, or give its ConfigMap or Secret "
-            step += "volume defaultMode: 0755."
-        elif signature and is_conclusive(snapshot, container, signature):
-            step = remedy(signature, evidence)
-            if signature.name == "module":
-                cause += "".join(f"; {one.text}" for one in evidence if one.code is Code.HIDDEN_BY_MOUNT)
-        elif link := next((one.text for one in evidence if one.code is Code.SERVICE_LINK), ""):
-            step = f"It probably reads a Service's variable as its port: {link}.\n{NO_SERVICE_LINKS}"
+        step = _known_step(snapshot, container, signature, evidence) or step
+        if signature and signature.name == "module":
+            cause += "".join(f"; {one.text}" for one in evidence if one.code is Code.HIDDEN_BY_MOUNT)
         events = snapshot.events(container.pod, HOST_PORT_IN_USE, LOCAL_PORT_RELEASED)[-1:]
         if signature and signature.name == "port-in-use" and events:
             cause += f"; {events[0].get('message', '')}"
             step = _PORT_REMEDIES[events[0]["reason"]]
             evidence.append(from_event(events[0]))
-    has_recovered = analysis_of(snapshot, container).has_recovered
-    needs_others = not line or any(map(NETWORK_FAILURE.search, (line, *(() if has_recovered else lines[-10:]))))
-    depends_on = suspected_services(snapshot, container.pod, line) if code != 0 and needs_others else ()
+    depends_on = _possible_culprits(snapshot, container, line, lines) if code != 0 else ()
     return pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=depends_on)
+
+
+def _exit_evidence(container: Container, tail: LogTail | None, line: str, *, has_output: bool) -> list[Evidence]:
+    """Return the exit code and the quoted log, with the deciding ``line`` before it if the quote lacks that."""
+    pod = ObjectRef.of(container.pod)
+    status = f"exit code {container.last_exit.get('exitCode', 0)}, restarts: {container.status.get('restartCount', 0)}"
+    evidence = [Evidence("status", status, pod, container.name), *quote_log(tail)]
+    if tail and line in tail.lines and line[:100] not in evidence[-1].text:
+        evidence[1:1] = quote_log(tail, line)
+    if not has_output:
+        evidence.append(Evidence("log", "the log of that run is empty, or could not be read", pod, container.name))
+    return evidence
+
+
+def _known_step(snapshot: Snapshot, container: Container, signature: Signature | None, evidence: list[Evidence]) -> str:
+    """Return the next step that a well-known error or the evidence suggests, or ""."""
+    if container.last_exit.get("exitCode") == 126 and signature and signature.name == "permission":
+        return (
+            "The file probably lacks the execute bit: chmod +x it in the image, or give its ConfigMap or Secret "
+            "volume defaultMode: 0755."
+        )
+    if signature and is_conclusive(snapshot, container, signature):
+        return remedy(signature, evidence)
+    if link := next((one.text for one in evidence if one.code is Code.SERVICE_LINK), ""):
+        return f"It probably reads a Service's variable as its port: {link}.\n{NO_SERVICE_LINKS}"
+    return ""
+
+
+def _possible_culprits(snapshot: Snapshot, container: Container, line: str, lines: list[str]) -> tuple[ObjectRef, ...]:
+    """Return the Services that may have caused a crash, if its log shows a failed connection or no error at all."""
+    recent = [] if analysis_of(snapshot, container).has_recovered else lines[-10:]
+    if not line or any(map(NETWORK_FAILURE.search, (line, *recent))):
+        return suspected_services(snapshot, container.pod, line)
+    return ()
 
 
 def is_conclusive(snapshot: Snapshot, container: Container, signature: Signature) -> bool:
@@ -163,35 +183,45 @@ def configuration_hints(
 ) -> list[Evidence]:
     """Describe the parts of the pod's spec that commonly lead to the logged error."""
     kind = signature.name if signature else ""
-    hints = []
-    security = {**(container.pod["spec"].get("securityContext") or {}), **(container.spec.get("securityContext") or {})}
-    values = environment(snapshot, container)
-    if kind == "read-only":
-        mounts = [mount for mount in container.mounts if mount["mountPath"] in line]
-        hints += [f"volume {mount['name']} is mounted read-only at {mount['mountPath']}" for mount in mounts]
-        hints += ["readOnlyRootFilesystem is true"] if security.get("readOnlyRootFilesystem") and not mounts else []
-    if kind in ("permission", "privileged-port") or "permissions" in line.lower():
-        hints += _identity(container, security, line)
-    if kind in ("credentials", "no-credentials"):
-        secrets = (used for used in references(container.pod) if used.target.kind == "Secret" and used.key)
-        passwords = (used for used in secrets if _PASSWORD_VARIABLE.match(used.variable))
-        hints += [f"{used.place} is the key {used.key} of {used.target}" for used in passwords][:1]
-    names = [*values, *(variable["name"] for variable in container.spec.get("env") or ())]
-    for wanted in re.findall(r"\b[A-Z]{2,}_[A-Z_]+\b", line)[:1]:
-        if wanted not in names and (similar := closest(wanted, names)):
-            hints.append(f"the container has no variable {wanted}, but it has {similar}")
-    found = _from_spec(hints)
+    names = [*environment(snapshot, container), *(variable["name"] for variable in container.spec.get("env") or ())]
+    found = _from_spec(_access_hints(container, line, kind))
+    found += _from_spec(_similar_variable(line, names))
     if kind == "service-link" or (not kind and _BAD_PORT.search(line)):
         found += _from_spec(_service_links(snapshot, container, line, names), Code.SERVICE_LINK)
     if kind == "file":
         found += _from_spec(_unshared_files(container), Code.UNSHARED_FILES)
     found += _from_spec(absent_options(snapshot, container.pod))
     found += values_with_stray_characters(snapshot, container.pod)
+    found += _from_spec(_origins(snapshot, container, line))
     is_missing = kind in ("file", "module") or "directory index of" in line
     is_mounted = any(path in line for _, _, path, _ in mounted_keys(snapshot, container))
     mounted = shadowing_mounts(container, REPORTER.sub(" ", line)) if is_missing and not is_mounted else []
-    found += _from_spec(_origins(snapshot, container, line))
     return [*mounted, *found[:3]]
+
+
+def _access_hints(container: Container, line: str, kind: str) -> list[str]:
+    """Describe the mounts, the user or the password for which a container may be denied access."""
+    hints = []
+    security = {**(container.pod["spec"].get("securityContext") or {}), **(container.spec.get("securityContext") or {})}
+    if kind == "read-only":
+        mounts = [mount for mount in container.mounts if mount["mountPath"] in line]
+        hints += [f"volume {mount['name']} is mounted read-only at {mount['mountPath']}" for mount in mounts]
+        if security.get("readOnlyRootFilesystem") and not mounts:
+            hints.append("readOnlyRootFilesystem is true")
+    if kind in ("permission", "privileged-port") or "permissions" in line.lower():
+        hints += _identity(container, security, line)
+    if kind in ("credentials", "no-credentials"):
+        secrets = (used for used in references(container.pod) if used.target.kind == "Secret" and used.key)
+        passwords = (used for used in secrets if _PASSWORD_VARIABLE.match(used.variable))
+        hints += [f"{used.place} is the key {used.key} of {used.target}" for used in passwords][:1]
+    return hints
+
+
+def _similar_variable(line: str, names: list[str]) -> Iterator[str]:
+    """Name the one of a container's variables that resembles a missing one in the error."""
+    match = re.search(r"\b[A-Z]{2,}_[A-Z_]+\b", line)
+    if match and match[0] not in names and (similar := closest(match[0], names)):
+        yield f"the container has no variable {match[0]}, but it has {similar}"
 
 
 def _from_spec(texts: Iterable[str], code: Code | None = None) -> list[Evidence]:

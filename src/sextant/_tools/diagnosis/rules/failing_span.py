@@ -14,36 +14,45 @@ from sextant._tools.diagnosis.wording import shorten
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     resolver = Resolver(snapshot)
     current = (span for span in snapshot.spans if not _is_past_pull(snapshot, span))
-    for (ref, operation), spans in group(
-        ((_source(snapshot, span.resource), span.operation), span) for span in current
-    ).items():
-        span = spans[0]
-        failures = [has_failed for _, has_failed in span.outcomes]
-        if ref is None or (failures and not is_failing(failures)):
-            continue
-        if not span.callers and span.attributes.get("span.kind") == "client" and len(spans) < REPETITIONS:
-            continue  # a call outside any request, such as a first attempt at the start
-        share = rate_text(failures) if failures else span.rate
-        rate = share and f"{span.entry[1]} of {span.entry[0]} failed in {share}"
-        statement = span.attributes.get("db.query.text") or span.attributes.get("db.statement")
-        facts = (rate or f"failed traces that begin here: {len(spans)}", statement and shorten(statement, 300))
-        peer = next(filter(None, map(span.attributes.get, ("server.address", "net.peer.name", "peer.service"))), "")
-        called = (
-            resolver.resolve(peer, ref.namespace)[0] if peer and span.attributes.get("span.kind") == "client" else None
-        )
-        callers = filter(None, (_source(snapshot, caller) for caller in span.callers))
-        yield Finding(
-            ref,
-            shorten(
-                f"requests fail in {operation} of {span.service}: {span.message or 'the span has an error status'}", 300
-            ),
-            f"Open trace {span.trace_id}.",
-            (Evidence("span", "\n".join(filter(None, facts)), ref, trace_id=span.trace_id),),
-            tuple(callers),
-            "warning",
-            depends_on=(ref, *filter(None, [called])),
-            since=span.outcomes[failures.index(True)][0] if failures and not failures[0] else None,
-        )
+    by_origin = group(((_source(snapshot, span.resource), span.operation), span) for span in current)
+    for (ref, _), spans in by_origin.items():
+        if ref and _is_notable(spans):
+            yield _finding(snapshot, ref, spans, resolver)
+
+
+def _is_notable(spans: list[FailingSpan]) -> bool:
+    """Whether the failures of one operation deserve a finding."""
+    span = spans[0]
+    failures = [has_failed for _, has_failed in span.outcomes]
+    if failures and not is_failing(failures):
+        return False
+    # A call outside any request, such as a first attempt at the start, counts only if it is repeated.
+    return bool(span.callers) or span.attributes.get("span.kind") != "client" or len(spans) >= REPETITIONS
+
+
+def _finding(snapshot: Snapshot, ref: ObjectRef, spans: list[FailingSpan], resolver: Resolver) -> Finding:
+    """Return the finding for the failures of one operation of the workload ``ref``."""
+    span = spans[0]
+    failures = [has_failed for _, has_failed in span.outcomes]
+    share = rate_text(failures) if failures else span.rate
+    rate = share and f"{span.entry[1]} of {span.entry[0]} failed in {share}"
+    statement = span.attributes.get("db.query.text") or span.attributes.get("db.statement")
+    facts = (rate or f"failed traces that begin here: {len(spans)}", statement and shorten(statement, 300))
+    peer = next(filter(None, map(span.attributes.get, ("server.address", "net.peer.name", "peer.service"))), "")
+    is_call = peer and span.attributes.get("span.kind") == "client"
+    called = resolver.resolve(peer, ref.namespace)[0] if is_call else None
+    callers = filter(None, (_source(snapshot, caller) for caller in span.callers))
+    message = span.message or "the span has an error status"
+    return Finding(
+        ref,
+        shorten(f"requests fail in {span.operation} of {span.service}: {message}", 300),
+        f"Open trace {span.trace_id}.",
+        (Evidence("span", "\n".join(filter(None, facts)), ref, trace_id=span.trace_id),),
+        tuple(callers),
+        "warning",
+        depends_on=(ref, *filter(None, [called])),
+        since=span.outcomes[failures.index(True)][0] if failures and not failures[0] else None,
+    )
 
 
 def _is_past_pull(snapshot: Snapshot, span: FailingSpan) -> bool:

@@ -27,7 +27,7 @@ from sextant._tools.diagnosis.replicas import compare
 from sextant._tools.diagnosis.rules import stale_configuration
 from sextant._tools.diagnosis.rules.crash import configuration_hints, is_conclusive, remedy
 from sextant._tools.diagnosis.services import backend_samples, backends, ingress_controllers, routes
-from sextant._tools.diagnosis.signatures import OWN_RESOURCE, is_well_known, key_line
+from sextant._tools.diagnosis.signatures import OWN_RESOURCE, Signature, is_well_known, key_line
 from sextant._tools.diagnosis.snapshot import TROUBLE, FailingRoute, LogAnalysis, LoggedError, Snapshot, group
 from sextant._tools.diagnosis.suspicions import missed_prefix
 from sextant._tools.diagnosis.wording import WHOLE_LOG, ago, shorten, times
@@ -167,19 +167,12 @@ def route_finding(snapshot: Snapshot, log: ContainerLog, route: FailingRoute) ->
 
 
 def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) -> Finding:
+    """Return the finding for an error that a running container logs."""
     container = log.container
-    message = shorten(error.message, 300)
     route = next(iter(log.analysis.failing_routes), None) if error.verdict == "fails-requests" else None
-    verb = "keeps logging" if snapshot.now - error.last <= _PAST_SECONDS else "has repeatedly logged"
-    cause = f"{container.title} {verb} an error: {message}"
     facts = f"logged {times(error.count)}, last {ago(snapshot.now - error.last)}"
     if route:
-        cause = f"{container.title} answers {_route_text(route)} with {route.status} and logs: {message}"
         facts = f"failed, counting only {_route_text(route)}: {route.rate}; the error was {facts}"
-    elif _is_about_statement(error):
-        cause = f"{container.title} keeps rejecting a client's statement: {message}"
-    elif error.verdict == "final":
-        cause = f"{container.title} is probably failing: its log shows no work since this error: {message}"
     signature = key_line([error.message])[1]
     is_statement = _is_about_statement(error)
     if signature and signature.name in ("line-ends", "arguments", "network" if is_statement else ""):
@@ -195,25 +188,44 @@ def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) ->
     needs_others = NETWORK_FAILURE.search(error.message) or _UPSTREAM.search(error.message)
     implicated = () if is_statement else implicated_services(snapshot, container.pod, error.message)
     always_fails = not log.analysis.successes and error.verdict == "repeated" and _UNHANDLED.search(error.excerpt[0])
-    step = f"{'Correct the error that it logs:' if error.has_trace else WHOLE_LOG} {container.logs_command}"
-    if signature and is_conclusive(snapshot, container, signature):
-        step = remedy(signature, evidence)
-    elif is_statement:
-        step = "The database itself runs: compare the client's statement with the schema, its migrations and the data."
-    if OWN_RESOURCE.search(error.message):
-        step = _own_resource_step(error, step)
-    for stale in snapshot.derived(_stale).get(log.pods[0], [])[:1]:
-        step = f"{step}\nIf the edit of {stale.object} was meant to prevent this, restart the pods to apply it."
     finding = pod_finding(
         snapshot,
         container.pod,
-        cause,
-        step,
+        f"{container.title} {_error_predicate(snapshot, error, route)}: {shorten(error.message, 300)}",
+        _error_step(snapshot, log, error, signature, evidence),
         evidence,
         depends_on=_upstreams(snapshot, log, error.message) if needs_others else implicated,
         severity="error" if route or always_fails else "warning",
     )
     return replace(finding, affected=log.pods, since=error.since)
+
+
+def _error_predicate(snapshot: Snapshot, error: LoggedError, route: FailingRoute | None) -> str:
+    """Return the words between the container's name and the error's message in a finding's cause."""
+    if route:
+        return f"answers {_route_text(route)} with {route.status} and logs"
+    if _is_about_statement(error):
+        return "keeps rejecting a client's statement"
+    if error.verdict == "final":
+        return "is probably failing: its log shows no work since this error"
+    return "keeps logging an error" if snapshot.now - error.last <= _PAST_SECONDS else "has repeatedly logged an error"
+
+
+def _error_step(
+    snapshot: Snapshot, log: ContainerLog, error: LoggedError, signature: Signature | None, evidence: list[Evidence]
+) -> str:
+    """Return the next step for a logged error."""
+    if signature and is_conclusive(snapshot, log.container, signature):
+        step = remedy(signature, evidence)
+    elif _is_about_statement(error):
+        step = "The database itself runs: compare the client's statement with the schema, its migrations and the data."
+    else:
+        step = f"{'Correct the error that it logs:' if error.has_trace else WHOLE_LOG} {log.container.logs_command}"
+    if OWN_RESOURCE.search(error.message):
+        step = _own_resource_step(error, step)
+    if stale := snapshot.derived(_stale).get(log.pods[0]):
+        step += f"\nIf the edit of {stale[0].object} was meant to prevent this, restart the pods to apply it."
+    return step
 
 
 def _is_telling(snapshot: Snapshot, log: ContainerLog, error: LoggedError) -> bool:

@@ -49,7 +49,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _evaluate(snapshot: Snapshot) -> Iterator[Finding]:
     for call in snapshot.derived(calls):
-        yield from (_hedged(snapshot, finding, call.pod, "Egress") for finding in _check_egress(snapshot, call))
+        policies = policies_of(snapshot, call.pod, "Egress")
+        if policies and (
+            denial := _blocked_lookup(snapshot, call, policies) or _blocked_exit(snapshot, call, policies)
+        ):
+            yield _hedged(snapshot, denial, call.pod, "Egress")
     called = set()
     for call, servers, port in snapshot.derived(connections):
         if call.is_tentative and not network_failure(snapshot, call.pod, call.host):
@@ -235,14 +239,8 @@ def _lasting_labels(snapshot: Snapshot, pod: JSONObject) -> dict[str, str]:
     return labels or {key: value for key, value in meta.labels(pod).items() if not _PASSING_LABEL.search(key)}
 
 
-def _check_egress(snapshot: Snapshot, call: Call) -> Iterator[Finding]:
-    """Check the DNS lookup of a call, and a call that leaves the cluster."""
-    policies = policies_of(snapshot, call.pod, "Egress")
-    if not policies:
-        return
-    ref = ObjectRef.of(policies[0])
-    rules = rules_of(policies, "Egress")
-    source = workload(snapshot, call.pod)
+def _blocked_lookup(snapshot: Snapshot, call: Call, policies: list[JSONObject]) -> Finding | None:
+    """Report that the caller's egress ``policies`` block the DNS lookup of a call."""
     dns, dns_port = snapshot.derived(_cluster_dns)
     dns_pod = {"spec": {"containers": [{"name": "dns", "ports": [{"name": "dns", "containerPort": dns_port}]}]}}
     failure = network_failure(snapshot, call.pod, call.host, LOOKUP_FAILURE)
@@ -250,31 +248,38 @@ def _check_egress(snapshot: Snapshot, call: Call) -> Iterator[Finding]:
     is_missing = call.service and snapshot.lacks("Service", call.service.namespace, call.service.name)
     # A DNS server on the node itself, as opposed to one in pods, may be exempt from policies.
     is_evident = (failure and not is_missing) or (dns and selector_of(dns) and not call.is_tentative)
+    rules = rules_of(policies, "Egress")
     leaving = [rule for rule in rules if not rule.get("to") or any(set(peer) != {"podSelector"} for peer in rule["to"])]
     is_closed = is_named and is_evident and not any(opens(rule, dns_pod, dns_port, "UDP") for rule in leaving)
     if call.flow:
         is_closed = (call.flow.port, call.flow.outcome) == (DNS_PORT, Outcome.DROPPED)
-    if is_closed:
-        cause = f"NetworkPolicy {ref.name} blocks the DNS lookups of {source}"
-        step = f"Allow egress to the cluster's DNS on port {dns_port}, UDP and TCP."
-        yield Finding(ref, cause, step, (*describe(policies, "Egress"), *failure), call.affected)
-        return
-    outside = [rule for rule in rules if not rule.get("to") or any("ipBlock" in peer for peer in rule["to"])]
+    if not is_closed:
+        return None
+    ref = ObjectRef.of(policies[0])
+    cause = f"NetworkPolicy {ref.name} blocks the DNS lookups of {workload(snapshot, call.pod)}"
+    step = f"Allow egress to the cluster's DNS on port {dns_port}, UDP and TCP."
+    return Finding(ref, cause, step, (*describe(policies, "Egress"), *failure), call.affected)
+
+
+def _blocked_exit(snapshot: Snapshot, call: Call, policies: list[JSONObject]) -> Finding | None:
+    """Report that the caller's egress ``policies`` block a call that leaves the cluster."""
     is_external = not call.service and call.host not in OWN_HOSTS
     if call.flow:
         is_external = call.flow.dropped_at == "Egress" and not call.flow.destination
     failure = network_failure(snapshot, call.pod, call.host)
     is_failing = failure and (call.host in failure[0].text or not is_ready(call.pod))
-    if (
-        is_external
-        and is_failing
-        and call.port
-        and f" on {call.host}:53: " not in failure[0].text  # the resolver of a failed lookup
-        and not any(opens(rule, call.pod, call.port, "TCP") for rule in outside)
-    ):
-        cause = f"NetworkPolicy {ref.name} blocks egress from {source} to {call.host}:{call.port}"
-        step = "Allow egress to that address with an ipBlock."
-        yield Finding(ref, cause, step, (*describe(policies, "Egress"), *failure), call.affected)
+    if not (is_external and is_failing and call.port):
+        return None
+    if f" on {call.host}:53: " in failure[0].text:  # the resolver of a failed lookup
+        return None
+    rules = rules_of(policies, "Egress")
+    outside = [rule for rule in rules if not rule.get("to") or any("ipBlock" in peer for peer in rule["to"])]
+    if any(opens(rule, call.pod, call.port, "TCP") for rule in outside):
+        return None
+    ref = ObjectRef.of(policies[0])
+    cause = f"NetworkPolicy {ref.name} blocks egress from {workload(snapshot, call.pod)} to {call.host}:{call.port}"
+    step = "Allow egress to that address with an ipBlock."
+    return Finding(ref, cause, step, (*describe(policies, "Egress"), *failure), call.affected)
 
 
 def _has_members(snapshot: Snapshot, peer: JSONObject, home: str) -> bool:

@@ -69,6 +69,11 @@ def killing_probe(snapshot: Snapshot, container: Container) -> str:
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
+    yield from _failing_probes(snapshot)
+    yield from _closed_readiness_gates(snapshot)
+
+
+def _failing_probes(snapshot: Snapshot) -> Iterator[Finding]:
     samples = {ObjectRef.of(pod): pods[0] for pods in snapshot.derived(replica_groups) for pod in pods}
 
     for container in (found for found in snapshot.derived(troubled_containers) if not found.is_init):
@@ -88,6 +93,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
                 finding = _finding(snapshot, container, sample, kind, f"is not ready: its {kind} probe fails")
                 is_intended = kind == "readiness" and _is_in_reserve(snapshot, container, sample, finding)
                 yield replace(finding, severity="info") if is_intended else finding
+
+
+def _closed_readiness_gates(snapshot: Snapshot) -> Iterator[Finding]:
     for pod in snapshot.derived(troubled_pods):
         ready = condition(pod, "ContainersReady", "True")
         gates = [gate["conditionType"] for gate in pod["spec"].get("readinessGates") or ()]

@@ -145,49 +145,67 @@ def _is_missed(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: J
 def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> _Fault | None:
     """Return what is wrong with a port. A connection attempt overrules the declared ports, which are optional."""
     number = target_port(pod, port)
-    protocol = port.get("protocol", "TCP")
-    edit = kubectl("edit", ObjectRef.of(service))
     if number is None:
-        return _Fault(
-            f"its targetPort {port['targetPort']} is the name of no container port",
-            f"Use the port's name or number: {edit}",
-            Code.WRONG_TARGET_PORT,
-        )
+        cause = f"its targetPort {port['targetPort']} is the name of no container port"
+        return _Fault(cause, f"Use the port's name or number: {_edit(service)}", Code.WRONG_TARGET_PORT)
+    protocol = port.get("protocol", "TCP")
     state = snapshot.ports.get((ObjectRef.of(pod), number))
-    probed = _probed_ports(pod)
-    if not is_ready(pod) or is_headless(service) or (state == "open" and protocol == "TCP"):
-        return None
-    if _is_spare(snapshot, service, port, pod):
+    works = state == "open" and protocol == "TCP"
+    if not is_ready(pod) or is_headless(service) or works or _is_spare(snapshot, service, port, pod):
         return None
     if protocol != "TCP" and _is_needed_for_http(snapshot, service, port["port"]):
-        return _Fault(
-            f"its port {port['port']} has the protocol {protocol}, but HTTP needs TCP",
-            f"Correct the protocol: {edit}",
-        )
+        return _wrong_protocol(service, port, "HTTP needs TCP")
     if state == "loopback":
         return _Fault(f"its pods listen on port {number} of 127.0.0.1 only", "Make the application listen on 0.0.0.0.")
-    declared = {(found["containerPort"], found.get("protocol", "TCP")) for found in declared_ports(pod)}
-    declared |= {(found, "TCP") for found in probed if found}
+    declared = _expected_ports(pod, number)
     if (number, protocol) not in declared and any(known == number for known, _ in declared):
         siblings = [other for other in service["spec"]["ports"] if target_port(pod, other) == number]
-        cause = f"its port {port['port']} has the protocol {protocol}, but the container's port {number} does not"
-        return _Fault(cause, f"Correct the protocol: {edit}") if len(siblings) == 1 else None
+        if len(siblings) > 1:
+            return None
+        return _wrong_protocol(service, port, f"the container's port {number} does not")
+    return _wrong_number(snapshot, service, port, pod, number)
+
+
+def _edit(service: JSONObject) -> str:
+    return kubectl("edit", ObjectRef.of(service))
+
+
+def _expected_ports(pod: JSONObject, target: int) -> set[tuple[int, str]]:
+    """Return the number and protocol of each declared or probed port. A sidecar's counts only if it is ``target``."""
+    ports = {(found["containerPort"], found.get("protocol", "TCP")) for found in declared_ports(pod)}
+    ports |= {(found, "TCP") for found in _probed_ports(pod) if found}
     if any(container.name == "istio-proxy" for container in containers(pod)):
-        declared = {known for known in declared if known[0] == number or known[0] not in _PROXY_PORTS}
+        return {(number, protocol) for number, protocol in ports if number == target or number not in _PROXY_PORTS}
+    return ports
+
+
+def _wrong_protocol(service: JSONObject, port: JSONObject, objection: str) -> _Fault:
+    cause = f"its port {port['port']} has the protocol {port.get('protocol', 'TCP')}, but {objection}"
+    return _Fault(cause, f"Correct the protocol: {_edit(service)}")
+
+
+def _wrong_number(
+    snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject, number: int
+) -> _Fault | None:
+    """Compare the target port ``number`` with the ports on which the pod listens, and with those that it declares."""
+    protocol = port.get("protocol", "TCP")
+    state = snapshot.ports.get((ObjectRef.of(pod), number))
+    declared = _expected_ports(pod, number)
+    is_declared = (number, protocol) in declared
     actual = listeners(snapshot, pod).reachable if state == "closed" and protocol == "TCP" else ()
     if actual and number not in actual and not any(known in actual for known, _ in declared):
-        step = f"Set targetPort to the port on which the application listens, or make it listen on {number}: {edit}"
         cause = f"its targetPort is {number}, but the pods listen on port {listing(actual)}"
-        return _Fault(cause, step, Code.WRONG_TARGET_PORT)
-    if declared and (number, protocol) not in declared and (state or _is_missed(snapshot, service, port, pod)):
+        step = f"Set targetPort to the port on which the application listens, or make it listen on {number}"
+        return _Fault(cause, f"{step}: {_edit(service)}", Code.WRONG_TARGET_PORT)
+    if declared and not is_declared and (state or _is_missed(snapshot, service, port, pod)):
         ports = listing(sorted(known for known, _ in declared))
         cause = f"its targetPort is {number}, but the pods' port is {ports}"
-        return _Fault(cause, f"Set targetPort to that port: {edit}", Code.WRONG_TARGET_PORT)
+        return _Fault(cause, f"Set targetPort to that port: {_edit(service)}", Code.WRONG_TARGET_PORT)
     if state != "closed":
         return None
     others = (one for one in containers(pod) if number not in one.ports)
     own = set(actual).difference(*(one.ports for one in others))
-    return _closed_port(snapshot, pod, number, is_expected=(number, protocol) in declared and not own)
+    return _closed_port(snapshot, pod, number, is_expected=is_declared and not own)
 
 
 def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expected: bool) -> _Fault | None:

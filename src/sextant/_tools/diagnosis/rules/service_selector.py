@@ -62,41 +62,53 @@ def _working(snapshot: Snapshot) -> set[ObjectRef]:
 
 
 def _without_endpoints(snapshot: Snapshot) -> Iterator[Finding]:
-    slices = snapshot.all("EndpointSlice")
-    served = {
-        (meta.namespace(found), meta.labels(found).get("kubernetes.io/service-name"))
-        for found in slices
-        if found.get("endpoints")
-    }
+    """Yield a finding for each Service that leads nowhere."""
     resolver = Resolver(snapshot)
     for service in written_services(snapshot):
-        ref = ObjectRef.of(service)
-        if (
-            not snapshot.has_read("Pod", ref.namespace)
-            or meta.deletion_timestamp(service)
-            or backends(snapshot, service)
-        ):
+        has_read_pods = snapshot.has_read("Pod", ObjectRef.of(service).namespace)
+        if not has_read_pods or meta.deletion_timestamp(service) or backends(snapshot, service):
             continue
-        if alias := service["spec"].get("externalName"):
-            target = resolver.resolve(alias.rstrip("."), ref.namespace)[0] if ".svc" in alias else None
-            if target and snapshot.lacks("Service", target.namespace, target.name):
-                yield Finding(
-                    ref, f"its externalName {alias} names a Service that does not exist", "Correct externalName."
-                )
+        if service["spec"].get("externalName"):
+            yield from _dangling_alias(snapshot, service, resolver)
         elif not selector_of(service):
-            is_known = snapshot.has_read("EndpointSlice", ref.namespace) and ref.name != "kubernetes"
-            if is_known and (ref.namespace, ref.name) not in served and snapshot.age_of(service) > 5:
-                cause = "the Service has no endpoints: it has neither a selector nor an EndpointSlice"
-                step = f"Add a selector, or an EndpointSlice labelled kubernetes.io/service-name={ref.name}."
-                yield Finding(ref, cause, step, severity="warning" if is_exposed(snapshot, service) else "info")
+            yield from _without_slice(snapshot, service)
         elif workloads := selected_workloads(snapshot, service):
-            if all(found["spec"].get("replicas") == 0 for found in workloads):
-                idle = ObjectRef.of(workloads[0])
-                cause = f"the Service has no endpoints: {idle} is scaled to 0 replicas"
-                evidence = (Evidence("spec", f"{idle} has replicas: 0", idle),)
-                yield Finding(ref, cause, kubectl("scale", idle, "--replicas=1"), evidence, severity="info")
+            yield from _scaled_to_zero(service, workloads)
         else:
             yield _deleted(snapshot, service) or _hidden_component(service) or _mismatch(snapshot, service)
+
+
+def _dangling_alias(snapshot: Snapshot, service: JSONObject, resolver: Resolver) -> Iterator[Finding]:
+    ref = ObjectRef.of(service)
+    alias = service["spec"]["externalName"]
+    target = resolver.resolve(alias.rstrip("."), ref.namespace)[0] if ".svc" in alias else None
+    if target and snapshot.lacks("Service", target.namespace, target.name):
+        yield Finding(ref, f"its externalName {alias} names a Service that does not exist", "Correct externalName.")
+
+
+def _without_slice(snapshot: Snapshot, service: JSONObject) -> Iterator[Finding]:
+    """Report a Service without a selector for which nobody has written endpoints."""
+    ref = ObjectRef.of(service)
+    is_known = snapshot.has_read("EndpointSlice", ref.namespace) and ref.name != "kubernetes"
+    has_endpoints = (ref.namespace, ref.name) in snapshot.derived(_with_endpoints)
+    if is_known and not has_endpoints and snapshot.age_of(service) > 5:
+        cause = "the Service has no endpoints: it has neither a selector nor an EndpointSlice"
+        step = f"Add a selector, or an EndpointSlice labelled kubernetes.io/service-name={ref.name}."
+        yield Finding(ref, cause, step, severity="warning" if is_exposed(snapshot, service) else "info")
+
+
+def _with_endpoints(snapshot: Snapshot) -> set[tuple[str, str | None]]:
+    """Return the namespace and the name of each Service that has an EndpointSlice with endpoints."""
+    slices = (found for found in snapshot.all("EndpointSlice") if found.get("endpoints"))
+    return {(meta.namespace(found), meta.labels(found).get("kubernetes.io/service-name")) for found in slices}
+
+
+def _scaled_to_zero(service: JSONObject, workloads: list[JSONObject]) -> Iterator[Finding]:
+    if all(found["spec"].get("replicas") == 0 for found in workloads):
+        idle = ObjectRef.of(workloads[0])
+        cause = f"the Service has no endpoints: {idle} is scaled to 0 replicas"
+        evidence = (Evidence("spec", f"{idle} has replicas: 0", idle),)
+        yield Finding(ObjectRef.of(service), cause, kubectl("scale", idle, "--replicas=1"), evidence, severity="info")
 
 
 def _hidden_component(service: JSONObject) -> Finding | None:

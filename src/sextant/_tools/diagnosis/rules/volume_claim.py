@@ -1,6 +1,7 @@
 """A PersistentVolumeClaim gets no volume, or has lost it."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
@@ -16,6 +17,12 @@ _PROVISIONING_SECONDS = 20
 _SELECTED_NODE = "volume.kubernetes.io/selected-node"
 
 
+class _Reason(NamedTuple):
+    cause: str
+    next_step: str
+    evidence: tuple[Evidence, ...] = ()
+
+
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     users = group((used.target, pod) for pod in snapshot.derived(troubled_pods) for used in references(pod))
     for claim in snapshot.all("PersistentVolumeClaim"):
@@ -24,61 +31,106 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         pods = users.get(ref, [])
         if state == "Bound" or meta.deletion_timestamp(claim):
             continue
-        evidence = [from_event(event) for event in snapshot.events(claim)[-1:]]
-        if state == "Lost":
-            cause = f"its volume {claim['spec'].get('volumeName')} is gone"
-            step = "Restore the volume, or recreate the claim."
-        else:
-            cause, step = _why_pending(snapshot, claim, pods, evidence)
-        if cause:
-            yield Finding(ref, f"the claim is {state}: {cause}", step, tuple(evidence), tuple(map(ObjectRef.of, pods)))
+        reason = _why_lost(claim) if state == "Lost" else _why_pending(snapshot, claim, pods)
+        if reason and reason.cause:
+            evidence = (*map(from_event, snapshot.events(claim)[-1:]), *reason.evidence)
+            affected = tuple(map(ObjectRef.of, pods))
+            yield Finding(ref, f"the claim is {state}: {reason.cause}", reason.next_step, evidence, affected)
 
 
-def _why_pending(
-    snapshot: Snapshot, claim: JSONObject, pods: list[JSONObject], evidence: list[Evidence]
-) -> tuple[str, str]:
-    """Return the cause and the next step, adding to ``evidence``. No cause means that waiting is normal."""
-    name = storage_class_of(claim)
-    storage_class = snapshot.get("StorageClass", "", name) or {}
+def _why_lost(claim: JSONObject) -> _Reason:
+    cause = f"its volume {claim['spec'].get('volumeName')} is gone"
+    return _Reason(cause, "Restore the volume, or recreate the claim.")
+
+
+def _why_pending(snapshot: Snapshot, claim: JSONObject, pods: list[JSONObject]) -> _Reason | None:
+    """Return why a claim is not bound, or None if it is normal that it waits."""
     age = min(snapshot.age_of(obj) for obj in (claim, *pods))
-    classes = f"StorageClasses: {listing(map(meta.name, snapshot.all('StorageClass')))}"
-    events = snapshot.events(claim)
-    last = events[-1] if events else {}
-    is_lazy = (
-        storage_class.get("volumeBindingMode") == "WaitForFirstConsumer" or last.get("reason") == "WaitForFirstConsumer"
-    )
+    is_lazy = _waits_for_consumer(snapshot, claim)
     if age < _BINDING_SECONDS or (is_lazy and not pods):
-        return "", ""
-    is_static = not name or storage_class.get("provisioner") == "kubernetes.io/no-provisioner"
+        return None
+    for explain in (_unfit_volumes, _missing_volume, _missing_class, _last_warning, _no_static_volume):
+        if reason := explain(snapshot, claim):
+            return reason
+    is_placed = _SELECTED_NODE in meta.annotations(claim) or any(pod["spec"].get("nodeName") for pod in pods)
+    if age < _PROVISIONING_SECONDS or (is_lazy and not is_placed):
+        return None
+    provisioner = _storage_class(snapshot, claim).get("provisioner", "of its class")
+    cause = f"the provisioner {provisioner} has not created a volume"
+    return _Reason(cause, "Check that this provisioner is installed and runs.")
+
+
+def _unfit_volumes(snapshot: Snapshot, claim: JSONObject) -> _Reason | None:
+    """Explain a claim that needs an existing volume, and fits none of those that may be meant."""
     volumes = _candidates(snapshot, claim)
     mismatches = [
         f"PersistentVolume {meta.name(volume)} {text}" for volume in volumes if (text := _mismatch(volume, claim))
     ]
-    if (
-        mismatches
-        and len(mismatches) == len(volumes)
-        and (is_static or not storage_class or claim["spec"].get("volumeName"))
-    ):
-        evidence += [Evidence("spec", text) for text in mismatches[1:3]]
-        return mismatches[0], "Make the claim and the volume agree, or create another volume."
-    if (wanted := claim["spec"].get("volumeName")) and snapshot.lacks("PersistentVolume", "", wanted):
-        return f"PersistentVolume {wanted} does not exist", "Create the volume, or remove volumeName from the claim."
-    if name and (snapshot.lacks("StorageClass", "", name) or f'"{name}" not found' in last.get("message", "")):
-        evidence += [Evidence("spec", classes)] if snapshot.has_read("StorageClass") else []
-        return f"StorageClass {name} does not exist", "Recreate the claim with an existing class, or create this one."
-    if last.get("type") == "Warning":
-        return shorten(last.get("message", ""), 300), "If its class does not support its settings, recreate the claim."
-    if is_static and not (is_lazy and volumes):
-        reason = f"StorageClass {name} provisions none" if name else "it has no StorageClass"
-        return f"no PersistentVolume matches it, and {reason}", f"Create a volume, or use another class ({classes})."
-    is_placed = _SELECTED_NODE in meta.annotations(claim) or any(pod["spec"].get("nodeName") for pod in pods)
-    if age < _PROVISIONING_SECONDS or (is_lazy and not is_placed):
-        return "", ""
-    provisioner = storage_class.get("provisioner", "of its class")
-    return (
-        f"the provisioner {provisioner} has not created a volume",
-        "Check that this provisioner is installed and runs.",
-    )
+    if not mismatches or len(mismatches) < len(volumes):
+        return None
+    if _storage_class(snapshot, claim) and not _is_static(snapshot, claim) and not claim["spec"].get("volumeName"):
+        return None
+    evidence = tuple(Evidence("spec", text) for text in mismatches[1:3])
+    return _Reason(mismatches[0], "Make the claim and the volume agree, or create another volume.", evidence)
+
+
+def _missing_volume(snapshot: Snapshot, claim: JSONObject) -> _Reason | None:
+    name = claim["spec"].get("volumeName")
+    if not name or not snapshot.lacks("PersistentVolume", "", name):
+        return None
+    return _Reason(f"PersistentVolume {name} does not exist", "Create the volume, or remove volumeName from the claim.")
+
+
+def _missing_class(snapshot: Snapshot, claim: JSONObject) -> _Reason | None:
+    name = storage_class_of(claim)
+    is_reported = f'"{name}" not found' in _last_event(snapshot, claim).get("message", "")
+    if not name or not (is_reported or snapshot.lacks("StorageClass", "", name)):
+        return None
+    evidence = (Evidence("spec", _class_listing(snapshot)),) if snapshot.has_read("StorageClass") else ()
+    step = "Recreate the claim with an existing class, or create this one."
+    return _Reason(f"StorageClass {name} does not exist", step, evidence)
+
+
+def _last_warning(snapshot: Snapshot, claim: JSONObject) -> _Reason | None:
+    event = _last_event(snapshot, claim)
+    if event.get("type") != "Warning":
+        return None
+    step = "If its class does not support its settings, recreate the claim."
+    return _Reason(shorten(event.get("message", ""), 300), step)
+
+
+def _no_static_volume(snapshot: Snapshot, claim: JSONObject) -> _Reason | None:
+    """Explain a claim for which no volume exists, and none is provisioned."""
+    if not _is_static(snapshot, claim) or (_waits_for_consumer(snapshot, claim) and _candidates(snapshot, claim)):
+        return None
+    name = storage_class_of(claim)
+    lack = f"StorageClass {name} provisions none" if name else "it has no StorageClass"
+    step = f"Create a volume, or use another class ({_class_listing(snapshot)})."
+    return _Reason(f"no PersistentVolume matches it, and {lack}", step)
+
+
+def _storage_class(snapshot: Snapshot, claim: JSONObject) -> JSONObject:
+    return snapshot.get("StorageClass", "", storage_class_of(claim)) or {}
+
+
+def _class_listing(snapshot: Snapshot) -> str:
+    return f"StorageClasses: {listing(map(meta.name, snapshot.all('StorageClass')))}"
+
+
+def _last_event(snapshot: Snapshot, claim: JSONObject) -> JSONObject:
+    events = snapshot.events(claim)
+    return events[-1] if events else {}
+
+
+def _is_static(snapshot: Snapshot, claim: JSONObject) -> bool:
+    """Whether the claim has no class, or one that provisions no volumes."""
+    provisioner = _storage_class(snapshot, claim).get("provisioner")
+    return not storage_class_of(claim) or provisioner == "kubernetes.io/no-provisioner"
+
+
+def _waits_for_consumer(snapshot: Snapshot, claim: JSONObject) -> bool:
+    mode = _storage_class(snapshot, claim).get("volumeBindingMode")
+    return "WaitForFirstConsumer" in (mode, _last_event(snapshot, claim).get("reason"))
 
 
 def _by_class(snapshot: Snapshot) -> dict[str, list[JSONObject]]:
