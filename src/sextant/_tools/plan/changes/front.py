@@ -205,27 +205,29 @@ class Front:
             )
         if request.method == "GET":
             return await self.read(request, resource, info)
-        content = await request.body(MAX_BODY_BYTES)
-        media_type = request.headers.get("content-type")
-        body = parse(content, JSON if content.startswith((b"{", b"[")) else media_type)[0] if content else {}
-        name = info.name or meta.name(body) or meta.metadata(body).get("generateName", "")
-        ref = ObjectRef(resource.kind, info.namespace if resource.namespaced else "", name, resource.group)
-        earlier = self.refusals.pop(ref, None)
+        return await self._answer_write(await _parse_write(request, resource, info))
+
+    async def _answer_write(self, write: WriteRequest) -> Reply:
+        """Carry out a write, and keep the object's refusal up to date."""
+        earlier = self.refusals.pop(write.ref, None)
         if earlier and earlier.by != "conflict":  # which the programs retry
             self._earlier_refusals.append(earlier)
         try:
-            return json_reply(await self.write(WriteRequest(request, resource, ref, body)))
+            return json_reply(await self.write(write))
         except StatusError as error:
-            is_there = error.reason == "AlreadyExists" and resource in {NAMESPACES, CUSTOMRESOURCEDEFINITIONS}
-            if not is_there and (request.method, error.code) != ("DELETE", 404):
-                refusal = refusal_of(ref, with_mistyped_fields(error, resource, body))
-                live = (
-                    self.copy.cluster.mirror.get(resource, ref.namespace, ref.name)
-                    if ref.kind == "StatefulSet"
-                    else None
-                )
-                self.refusals.setdefault(ref, with_fixed_fields(refusal, live, body))
+            is_there = error.reason == "AlreadyExists" and write.resource in {NAMESPACES, CUSTOMRESOURCEDEFINITIONS}
+            if not is_there and (write.request.method, error.code) != ("DELETE", 404):
+                self.refusals.setdefault(write.ref, self._refusal(write, error))
             raise
+
+    def _refusal(self, write: WriteRequest, error: StatusError) -> Refusal:
+        """Return the refusal for a failed write, with the fields at fault where the API server omits them."""
+        ref = write.ref
+        refusal = refusal_of(ref, with_mistyped_fields(error, write.resource, write.body))
+        live = None
+        if ref.kind == "StatefulSet":
+            live = self.copy.cluster.mirror.get(write.resource, ref.namespace, ref.name)
+        return with_fixed_fields(refusal, live, write.body)
 
     async def _describe(self, request: Request) -> Reply:
         if request.path == "/version":
@@ -268,15 +270,19 @@ class Front:
         new = await self.send(write)
         if old and len(self._warnings) > warned:
             await self._mark_old_warnings(write, old, new, warned)
+        self._record(write, old, new, unredacted)
+        return new
+
+    def _record(self, write: WriteRequest, old: JSONObject | None, new: JSONObject, unredacted: object) -> None:
+        """Record a write that has succeeded, if it has changed anything."""
         if old is None or _content(old) != _content(new):
             self.written.setdefault(ObjectRef.of(new), "changed" if old else "created")
             self.versions.add(meta.resource_version(new))
             is_key_pair = write.resource == SECRETS and new.get("type") == "kubernetes.io/tls"
             if is_key_pair and isinstance(unredacted, dict) and (warning := key_pair_warning(unredacted)):
-                self._warnings.append(Caveat(f"{ref}: {warning}"))
+                self._warnings.append(Caveat(f"{write.ref}: {warning}"))
         if old is None:
             self._manifests[ObjectRef.of(new)] = {**write.body, "apiVersion": new["apiVersion"], "kind": new["kind"]}
-        return new
 
     async def _mark_old_warnings(self, write: WriteRequest, old: JSONObject, new: JSONObject, start: int) -> None:
         """Mark the warnings from ``start`` on that the object's former content gets too, in a dry run."""
@@ -364,6 +370,15 @@ class Front:
 
 def _warning_text(header: str) -> str:
     return re.sub(r"\\(.)", r"\1", header.partition('"')[2].removesuffix('"'))
+
+
+async def _parse_write(request: Request, resource: ResourceType, info: RequestInfo) -> WriteRequest:
+    content = await request.body(MAX_BODY_BYTES)
+    media_type = request.headers.get("content-type")
+    body = parse(content, JSON if content.startswith((b"{", b"[")) else media_type)[0] if content else {}
+    name = info.name or meta.name(body) or meta.metadata(body).get("generateName", "")
+    ref = ObjectRef(resource.kind, info.namespace if resource.namespaced else "", name, resource.group)
+    return WriteRequest(request, resource, ref, body)
 
 
 def _content(obj: JSONObject) -> object:

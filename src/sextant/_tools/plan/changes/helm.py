@@ -68,14 +68,7 @@ class Release:
     async def apply(self, copy: Rehearsal, source: RestClient | None, redactor: Redactor) -> Applied:
         front = HelmFront(copy, source, redactor, self.namespace, self.name, _storage())
         if front.lacks_values and not self.reset_values:
-            if self.reuse_values:
-                raise PlanError(f"--reuse-values: the values of release {self.name} cannot be read; use --values")
-            if not (self.values or self.set or self.set_string):
-                caveat = SkippedCheck(
-                    "The chart's defaults were used, where helm would reuse the values that could not be read",
-                    what="the release's values",
-                )
-                front.assume(caveat, front.release)
+            self._do_without_values(front)
         ended = await self._run(front, "upgrade")
         applied = front.result(ended, front.release, "helm")
         for refusal in applied.refusals:
@@ -87,21 +80,36 @@ class Release:
             rendered = await self._run(front, "upgrade", "--dry-run=server", "--take-ownership", "--output=json")
             applied.refusals += foreign_objects(rendered.output, copy.snapshot, front.release, applied.refusals)
         try:
-            if front.records and not front.is_rendering:
-                former, rendered_now = manifests(front, _storage())
-                report_shadowed(applied, front, {"": rendered_now}, former)
-                chart = await self._whole_chart()
-                applied.notes += review(front, chart, _storage(), reuses_values=self.reuse_values)
-                inputs = inputs_digest(front, chart, _storage())
-                applied.inputs_of = lambda _ref: inputs
-                if not applied.refusals:
-                    record = front.records[-1] | {"kind": _storage().kind}
-                    applied.notes += unmerged_ports(front, released_objects(record))
-            elif any(refusal.by in ("helm", "validation") for refusal in applied.refusals):
-                report_shadowed(applied, front, {"": (await self._run(front, "template")).output})
+            await self._review(front, applied)
         except PlanError as error:
             applied.not_checked.append(Unchecked("the chart's values and CRDs", str(error), front.release))
         return applied
+
+    def _do_without_values(self, front: HelmFront) -> None:
+        """Raise or add a caveat if helm would reuse the release's values, which cannot be read."""
+        if self.reuse_values:
+            raise PlanError(f"--reuse-values: the values of release {self.name} cannot be read; use --values")
+        if not (self.values or self.set or self.set_string):
+            caveat = SkippedCheck(
+                "The chart's defaults were used, where helm would reuse the values that could not be read",
+                what="the release's values",
+            )
+            front.assume(caveat, front.release)
+
+    async def _review(self, front: HelmFront, applied: Applied) -> None:
+        """Add what the chart's values and rendered manifests show to ``applied``."""
+        if front.records and not front.is_rendering:
+            former, rendered_now = manifests(front, _storage())
+            report_shadowed(applied, front, {"": rendered_now}, former)
+            chart = await self._whole_chart()
+            applied.notes += review(front, chart, _storage(), reuses_values=self.reuse_values)
+            inputs = inputs_digest(front, chart, _storage())
+            applied.inputs_of = lambda _ref: inputs
+            if not applied.refusals:
+                record = front.records[-1] | {"kind": _storage().kind}
+                applied.notes += unmerged_ports(front, released_objects(record))
+        elif any(refusal.by in ("helm", "validation") for refusal in applied.refusals):
+            report_shadowed(applied, front, {"": (await self._run(front, "template")).output})
 
     async def _run(self, front: HelmFront, verb: str, *options: str) -> Exit:
         with temporary_directory(TEMPORARY_PREFIX) as directory:

@@ -54,12 +54,18 @@ def check(transition: Transition, report: Report) -> None:
         elif is_custom(ref.group) and ref not in transition.applied.followed:
             _report_custom_resource(transition, report, old, held, removed_from)
         elif ref.kind in _NOTABLE and not owners and ref not in transition.applied.written:
-            collateral.append((ObjectRef("Namespace", "", ref.namespace), ref))
-    for namespace, contents in group(collateral).items():
+            collateral.append(ref)
+    report.notes += _deleted_namespaces(transition, collateral)
+    report.problems += _collected(transition)
+
+
+def _deleted_namespaces(transition: Transition, collateral: list[ObjectRef]) -> Iterator[Entry]:
+    """Yield a note for each deleted namespace that lists which of the ``collateral`` objects go with it."""
+    by_namespace = group((ObjectRef("Namespace", "", ref.namespace), ref) for ref in collateral)
+    for namespace, contents in by_namespace.items():
         if transition.applied.written.get(namespace) == "deleted":
             contents.sort(key=lambda ref: (_NOTABLE.index(ref.kind), ref))
-            report.notes.append(Entry("deleted", namespace, f"is deleted with {listing(contents)}"))
-    report.problems += _collected(transition)
+            yield Entry("deleted", namespace, f"is deleted with {listing(contents)}")
 
 
 def _report_custom_resource(

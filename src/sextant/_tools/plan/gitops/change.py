@@ -136,11 +136,7 @@ class GitOps:
         add_findings(applied, walks.head, walks.base or {}, writer, walks.impact)
         if walks.base is not None:
             compare_hooks(applied, walks.head, walks.base, writer.kinds, redactor)
-        has_hidden_owners = any(one.error and one.footprint.has_owners for one in walks.head.values())
-        if not _unreached(walks.walker, applied) and not has_hidden_owners:  # which may use the same sources
-            applied.followed |= {ref for ref in writer.written if ref.group == SOURCE_GROUP}
-        applied.followed |= _used_sources(walks.head)
-        applied.abandoned = _used_sources(walks.base or {}) - _used_sources(walks.head)
+        _account_for_sources(applied, walks, writer)
         if writer.is_of_commit:
             _rule_out(applied, walks.impact, writer)
             placeholders.judge(applied, walks.head, walks.base or {}, walks.impact, self._refused_in_base)
@@ -253,6 +249,15 @@ def _new_root(walks: Walks) -> Iterator[Caveat]:
             f"The root {next(iter(walks.base)).name} is new, so all that it deploys is taken to be new too. "
             "If it is deployed already, compare with a commit that has it."
         )
+
+
+def _account_for_sources(applied: Applied, walks: Walks, writer: Writer) -> None:
+    """Record the Flux sources whose controller's work the plan has done, and those that no owner uses any more."""
+    has_hidden_owners = any(one.error and one.footprint.has_owners for one in walks.head.values())
+    if not _unreached(walks.walker, applied) and not has_hidden_owners:  # which may use the same sources
+        applied.followed |= {ref for ref in writer.written if ref.group == SOURCE_GROUP}
+    applied.followed |= _used_sources(walks.head)
+    applied.abandoned = _used_sources(walks.base or {}) - _used_sources(walks.head)
 
 
 def _used_sources(commit: Commit) -> set[ObjectRef]:

@@ -24,17 +24,9 @@ _NAMED_NAMESPACE = re.compile(r'(?:\.|"namespace":")([a-z\d-]++)|(?<![a-z\d.-])(
 def needed(impact: Impact, base: Commit, head: Commit, objects: Mapping[ObjectRef, JSONObject]) -> set[ObjectRef]:
     """Return those of the base commit's ``objects`` that the copy needs."""
     changed = [outcome for ref, outcome in head.items() if not outcome.is_same(base.get(ref))]
-    touched = {edit.ref.namespace for edit in impact.edits}
-    for outcome in changed:
-        before = base.get(outcome.ref)
-        if before and before.unit and outcome.unit and before.unit.identity != outcome.unit.identity:
-            return set(objects)
-        if before and _hands_over(before, outcome, impact):
-            return set(objects)
-        hooks = (obj for step in outcome.rendered.steps if step.is_hook for obj in step.objects)
-        touched |= {ref.namespace for ref in impact.kinds.by_ref(hooks, outcome.policy.namespace)}
-    if not all(map(_is_local, impact.edits)):
+    if _may_affect_all(impact, base, changed):
         return set(objects)
+    touched = _touched_namespaces(impact, changed)
     namespaces = {"", *touched, *_neighbours(impact, touched, objects)}
     owners = {outcome.ref for outcome in changed} | {edit.ref for edit in impact.edits}
     kept = set(owners)
@@ -46,6 +38,26 @@ def needed(impact: Impact, base: Commit, head: Commit, objects: Mapping[ObjectRe
     groups = {ref.group for ref in kept}
     unused = {ref for ref in kept if ref.kind == "CustomResourceDefinition" and _group_of(ref) not in groups}
     return kept - (unused - owners)
+
+
+def _may_affect_all(impact: Impact, base: Commit, changed: list[Outcome]) -> bool:
+    """Whether the commit's effects cannot be confined to some namespaces."""
+    for outcome in changed:
+        before = base.get(outcome.ref)
+        if before and before.unit and outcome.unit and before.unit.identity != outcome.unit.identity:
+            return True
+        if before and _hands_over(before, outcome, impact):
+            return True
+    return not all(map(_is_local, impact.edits))
+
+
+def _touched_namespaces(impact: Impact, changed: list[Outcome]) -> set[str]:
+    """Return the namespaces of the edited objects, and of the changed units' hooks."""
+    touched = {edit.ref.namespace for edit in impact.edits}
+    for outcome in changed:
+        hooks = (obj for step in outcome.rendered.steps if step.is_hook for obj in step.objects)
+        touched |= {ref.namespace for ref in impact.kinds.by_ref(hooks, outcome.policy.namespace)}
+    return touched
 
 
 def _hands_over(before: Outcome, after: Outcome, impact: Impact) -> bool:
