@@ -95,14 +95,12 @@ def find_contents(
     """
     candidates = find_sources(root, name)
     models = _Models(boundary)
-    is_monorepo = not candidates or candidates[0].directory != root
-    has_generated_root = not is_monorepo and candidates[0].kind is BuildKind.GENERATED
-    services = (
-        one for one in candidates if is_monorepo or (has_generated_root and one.kind is not BuildKind.GENERATED)
-    )
-    folders = [root, *(source.directory for source in services)]
     files = [path for path in chosen if _looks_like_compose(path)]
-    places = [path for path in chosen if path not in files] if chosen else find_manifests(folders)
+    places = (
+        [path for path in chosen if path not in files]
+        if chosen
+        else find_manifests(_manifest_folders(root, candidates))
+    )
     local_files = snapshot_local_files(candidates)
     choice = ManifestChoice() if chosen else choice or _choose(root, places, candidates, models)
     if not choice.are_used:
@@ -131,6 +129,15 @@ def find_contents(
     local_files = {} if compose.sources else local_files
     alternative = choice.reason or origin
     return Contents(compose.sources or candidates, places, compose, files[0], [], local_files, alternative, choice)
+
+
+def _manifest_folders(root: Path, candidates: list[Source]) -> list[Path]:
+    """Return the folders to search for manifests: the project's own, and those of its separately built services."""
+    if not candidates or candidates[0].directory != root:
+        return [root, *(source.directory for source in candidates)]
+    if candidates[0].kind is BuildKind.GENERATED:
+        return [root, *(source.directory for source in candidates if source.kind is not BuildKind.GENERATED)]
+    return [root]
 
 
 def _documented_choice(files: list[Path], *, has_sources: bool) -> str:

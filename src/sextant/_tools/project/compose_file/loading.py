@@ -155,16 +155,8 @@ class _Loader:
         project = {"services": {}} | PROJECT.complete(content, at) | {"name": name}
         if not (content.get("services") or self._tally.reading.keeps_unused_resources):
             raise at.error("expected a mapping 'services'")
-        active = set(profiles or (profile.strip() for profile in variables.get("COMPOSE_PROFILES", "").split(",")))
-        for key in wanted:
-            if key not in project["services"]:
-                raise DevError(f"no such service: {key}")
-            active.update(project["services"][key].get("profiles", ()))
-        inactive = {
-            key: service["profiles"]
-            for key, service in project["services"].items()
-            if "profiles" in service and active.isdisjoint(["*", *service["profiles"]])
-        }
+        active = profiles or [profile.strip() for profile in variables.get("COMPOSE_PROFILES", "").split(",")]
+        inactive = _inactive_services(project["services"], active, wanted)
         services = project["services"] = {
             key: value for key, value in project["services"].items() if key not in inactive
         }
@@ -383,6 +375,20 @@ def _is_present(file: Path, role: str) -> bool:
     if dangling:
         raise ComposeError(f"{role} {file} cannot be read: {dangling}")
     return is_file
+
+
+def _inactive_services(services: JSONObject, profiles: Sequence[str], wanted: Collection[str]) -> dict[str, list[str]]:
+    """Return the services that no active profile enables, with their profiles. A ``wanted`` one activates its own."""
+    active = set(profiles)
+    for key in wanted:
+        if key not in services:
+            raise DevError(f"no such service: {key}")
+        active.update(services[key].get("profiles", ()))
+    return {
+        key: service["profiles"]
+        for key, service in services.items()
+        if "profiles" in service and active.isdisjoint(["*", *service["profiles"]])
+    }
 
 
 def _take_missing_env_files(services: JSONObject, locations: Mapping[str, Location]) -> dict[str, str]:

@@ -339,6 +339,33 @@ def expose(
     ports.inherit(objects)
     _expose_udp(objects, ports)
     _choose_borrowers(objects, ports)
+    endpoints, balancers = _expose_balancers(objects, ports, may_skip_taken=bool(main_port))
+    endpoints.sort(key=lambda endpoint: endpoint.port != main_port)
+    if endpoints and endpoints[0].port == main_port:
+        main_port = None
+    for name, workload in workloads.items():
+        target = _target(workload, objects)
+        if target and (main_port or not any(_selects(balancer, workload) for balancer in balancers)):
+            selector, preferred, target_port = target
+            added = _localhost_service(name, workload, selector, target_port)
+            with contextlib.nullcontext() if main_port else ports.optional(added):
+                port = ports.claim(main_port, added) if main_port else ports.choose(preferred, added)
+                added["spec"]["ports"][0]["port"] = port
+                objects.append(added)
+                endpoints.insert(0 if main_port else len(endpoints), Endpoint(name, port, target_port))
+                if not main_port and preferred >= FIRST_UNPRIVILEGED_PORT:
+                    ports.note_move(name, added, preferred, port)
+            main_port = None
+    return endpoints
+
+
+def _expose_balancers(
+    objects: list[JSONObject], ports: LocalPorts, *, may_skip_taken: bool
+) -> tuple[list[Endpoint], list[JSONObject]]:
+    """Reserve the ports of the LoadBalancers among ``objects``. Return their endpoints, and the Services dealt with.
+
+    With ``may_skip_taken``, a manifest's port that is in use is a warning, and not an error.
+    """
     balancers = []
     endpoints = []
     for obj in filter(_is_load_balancer, objects):
@@ -355,29 +382,20 @@ def expose(
                     endpoints.append(Endpoint(obj["metadata"]["name"], ports.claim(port, obj), port))
                 balancers.append(obj)
             except PortInUseError as error:
-                if not main_port:
+                if not may_skip_taken:
                     raise DevError(f"{describe(obj)}: {error}, or with the annotation {PORTS_ANNOTATION}") from error
                 reason = str(error).partition("; ")[0]  # without the remedy
                 ports.warnings.append(f"{describe(obj)} is not published at port {port}: {reason}")
-    endpoints.sort(key=lambda endpoint: endpoint.port != main_port)
-    if endpoints and endpoints[0].port == main_port:
-        main_port = None
-    for name, workload in workloads.items():
-        target = _target(workload, objects)
-        if target and (main_port or not any(_selects(balancer, workload) for balancer in balancers)):
-            added = service(f"{name}-localhost", target[0], 0, target[2])
-            added["metadata"]["namespace"] = workload["metadata"]["namespace"]
-            added["metadata"]["annotations"] = {PUBLISHED_PORTS_ANNOTATION: ""}
-            added["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
-            with contextlib.nullcontext() if main_port else ports.optional(added):
-                port = ports.claim(main_port, added) if main_port else ports.choose(target[1], added)
-                added["spec"]["ports"][0]["port"] = port
-                objects.append(added)
-                endpoints.insert(0 if main_port else len(endpoints), Endpoint(name, port, target[2]))
-                if not main_port and target[1] >= FIRST_UNPRIVILEGED_PORT:
-                    ports.note_move(name, added, target[1], port)
-            main_port = None
-    return endpoints
+    return endpoints, balancers
+
+
+def _localhost_service(name: str, workload: JSONObject, selector: JSONObject, target_port: int | str) -> JSONObject:
+    """Return the LoadBalancer ``NAME-localhost`` for a workload. Its own port is still 0."""
+    added = service(f"{name}-localhost", selector, 0, target_port)
+    added["metadata"]["namespace"] = workload["metadata"]["namespace"]
+    added["metadata"]["annotations"] = {PUBLISHED_PORTS_ANNOTATION: ""}
+    added["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
+    return added
 
 
 def _published_ports(obj: JSONObject) -> list[int]:

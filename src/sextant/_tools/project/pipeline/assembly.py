@@ -22,37 +22,63 @@ def assemble(
 
     ``ports`` has the container port of each source that has no manifest, and gets a generated one.
     """
-    objects = copy.deepcopy(release.project.objects)
+    objects = _with_generated_workloads(release.project.objects, ports, target.namespace)
+    for source in release.project.sources:
+        mount_local_files(source.name, release.project.local_files.get(source.name, {}), objects, source.kind)
+    objects = _with_completed_services(release, objects, target)
+    servers = _use_artifacts(release, objects, options, target)
+    if target.is_local:
+        mark_sources(release, objects, options, target.namespace)
+    _adapt_generated_workloads(release, ports, servers, target)
+    return objects, servers
+
+
+def _with_generated_workloads(
+    manifests: list[JSONObject], ports: dict[str, int | None], namespace: str
+) -> list[JSONObject]:
+    """Return copies of the manifests and a workload for each source in ``ports``, all with a namespace."""
+    objects = copy.deepcopy(manifests)
     own = {(obj["kind"], obj["metadata"]["name"]) for obj in objects}
     for name, port in ports.items():
         objects += [obj for obj in workloads.generate_workload(name, port) if (obj["kind"], name) not in own]
     for obj in objects:
-        obj["metadata"]["namespace"] = obj["metadata"].get("namespace") or target.namespace
-    for source in release.project.sources:
-        mount_local_files(source.name, release.project.local_files.get(source.name, {}), objects, source.kind)
+        obj["metadata"]["namespace"] = obj["metadata"].get("namespace") or namespace
+    return objects
+
+
+def _with_completed_services(release: Release, objects: list[JSONObject], target: Target) -> list[JSONObject]:
+    """Fit the Compose services to their images and to the cluster, and add the warnings and notes to the release."""
+    compose = release.project.contents.compose
     built = {name: artifact.process for name, artifact in release.artifacts.items()}
     node = target.local_node
-    release.warnings = complete(release.project.contents.compose, objects, built, release.pulled_configs, node)
-    release.notes += restart_notes(release.project.contents.compose, objects, node)
+    release.warnings = complete(compose, objects, built, release.pulled_configs, node)
+    release.notes += restart_notes(compose, objects, node)
     if not target.is_local and any(map(workloads.publishes_at_localhost, objects)):
         # Another cluster's load balancer would open them to its network.
         objects = [obj for obj in objects if not workloads.publishes_at_localhost(obj)]
         release.warnings.append(workloads.PORTS_LEFT_OUT)
     if node:
-        keep_together(release.project.contents.compose, objects, node, has_images=bool(target.pinned_node))
-    servers = _use_artifacts(release, objects, options, target)
+        keep_together(compose, objects, node, has_images=bool(target.pinned_node))
+    return objects
+
+
+def _adapt_generated_workloads(
+    release: Release, ports: dict[str, int | None], servers: dict[str, JSONObject], target: Target
+) -> None:
+    """Give the workloads of the sources in ``ports`` their files' owner, their node and their relays."""
+    node = target.local_node
     if target.is_local:
-        mark_sources(release, objects, options, target.namespace)
         for name in ports.keys() & servers.keys():
-            restrict_local_files(name, servers[name], built[name].get("User") or "")
-    for name in (name for name, port in ports.items() if port is None and name in servers):
-        if node and node.has_other_machines:  # its port is discovered in this machine's /proc
-            workloads.pin(servers[name], node.name)
-    for name in (name for name in ports if name in release.sync_tokens):
-        if (port := ports[name]) and may_listen_on_loopback(release, name):
-            relay_own_port(servers[name], port)
-        release.notes += relay_published_ports(servers[name], release.project.contents.compose.objects)
-    return objects, servers
+            restrict_local_files(name, servers[name], release.artifacts[name].process.get("User") or "")
+    if node and node.has_other_machines:
+        for name, port in ports.items():
+            if port is None and name in servers:  # its port is discovered in this machine's /proc
+                workloads.pin(servers[name], node.name)
+    for name, port in ports.items():
+        if name in release.sync_tokens:
+            if port and may_listen_on_loopback(release, name):
+                relay_own_port(servers[name], port)
+            release.notes += relay_published_ports(servers[name], release.project.contents.compose.objects)
 
 
 def _use_artifacts(

@@ -38,6 +38,7 @@ from sextant._tools.project.records import (
     workload_names,
     write_record,
 )
+from sextant._tools.project.workloads.translation import Translation
 
 _LOCK_POLL_SECONDS = 0.1
 
@@ -103,12 +104,9 @@ class Placer:
         neighbours = [other for other in neighbours if not await self._release_names(other, frozenset(objects))]
         conflict = await self._conflict(project, objects, neighbours, own)
         compose = project.contents.compose
-        wants_own = self._options.for_containers and not (own or compose.shared_claims or project.manifest_names)
-        wants_own = wants_own and not _reference_to_own_service(project, self._namespace)
-        is_deployed = False
-        if (conflict or not own) and all(other.name != name for other in neighbours):
-            is_deployed = bool(await Deployer(self._client, name, record.namespace).own_objects(everywhere=False))
-            is_deployed = is_deployed or await self._has_left_files(record)
+        wants_own = not own and self._prefers_own_namespace(project)
+        has_namesake = any(other.name == name for other in neighbours)
+        is_deployed = (conflict or not own) and not has_namesake and await self._is_deployed(record)
         if is_deployed and not own:  # by a Sextant that kept no records, and left nothing that had failed
             record = replace(record, has_worked=True)
         external = await self._external_claim(project, record.namespace) if conflict or wants_own else ""
@@ -122,22 +120,42 @@ class Placer:
         elif conflict or (wants_own and not is_tied):
             record = Record(name, await self._free_namespace(), instead_of=self._namespace)
             project, objects = await self._read(record.namespace)
-            if any(meta.namespace(obj) == self._namespace for obj in project.objects):
-                raise _refusal(f"the manifests name it, and {conflict}", self._namespace, self._options)
-            if reference := _reference_to_own_service(project, self._namespace):
-                raise _refusal(f"{reference}, and {conflict}", self._namespace, self._options)
+            self._require_movable(project, conflict)
             if own:
                 await delete_record(self._client, own)
+        return await self._reserve(replace(record, object_names=frozenset(objects)), compose, own), conflict
+
+    def _require_movable(self, project: Project, conflict: str) -> None:
+        """Raise if the project names the usual namespace, and so would not work in another."""
+        if any(meta.namespace(obj) == self._namespace for obj in project.objects):
+            raise _refusal(f"the manifests name it, and {conflict}", self._namespace, self._options)
+        if reference := _reference_to_own_service(project, self._namespace):
+            raise _refusal(f"{reference}, and {conflict}", self._namespace, self._options)
+
+    async def _reserve(self, record: Record, compose: Translation, earlier: Record | None) -> Record:
+        """Create the record's namespace, and store the record with the project's folder and Compose files."""
+        name = self._options.name
         await Owner(name, record.namespace).ensure_namespace(self._client, record.namespace)
-        record = replace(record, folder=self._folder, object_names=frozenset(objects))
+        record = replace(record, folder=self._folder)
         # With Compose's name, what 0.2.0's `dev --name` has made would look like a project of `compose -p`.
         is_named_by_dev = (
-            own and not own.compose_name and compose.name == name != resource_name(self._options.directory.name)
+            earlier and not earlier.compose_name and compose.name == name != resource_name(self._options.directory.name)
         )
         if not is_named_by_dev:
             record = replace(record, compose_name=compose.name, compose_files=tuple(map(path_text, compose.files)))
         await write_record(self._client, record)
-        return record, conflict
+        return record
+
+    def _prefers_own_namespace(self, project: Project) -> bool:
+        """Whether a new project gets a namespace to itself: it runs as containers, and nothing ties it to others."""
+        if not self._options.for_containers or project.contents.compose.shared_claims or project.manifest_names:
+            return False
+        return not _reference_to_own_service(project, self._namespace)
+
+    async def _is_deployed(self, record: Record) -> bool:
+        """Whether the project has objects in the record's namespace, or has left files on a node."""
+        deployer = Deployer(self._client, self._options.name, record.namespace)
+        return bool(await deployer.own_objects(everywhere=False)) or await self._has_left_files(record)
 
     async def _external_claim(self, project: Project, namespace: str) -> str:
         """Return the name of a claim in ``namespace`` that the project uses as an external volume, or ""."""

@@ -6,7 +6,7 @@ import os
 import re
 import uuid
 from collections import defaultdict, deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
@@ -99,12 +99,7 @@ class ReleaseBuilder:
         Independent images are built at the same time, and the first failure ends the others. A Python source whose
         image cannot be had changes its kind in ``release.project``, if this machine's Python may run it.
         """
-        needs_builder = any(one.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED) for one in release.project.sources)
-        if needs_builder and self._may_install:
-            if not await find_builder() and not await find_builder(cache=self._cache):
-                preflight.require_consent_to_install(preflight.BUILD_PROGRAMS, yes=self.options.trust.approves_all)
-                await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
-            self._may_install = False
+        await self._install_builder(release.project.sources)
         with explain_full_disk(self.target.layout):
             release.project = await self._fallback.apply(release.project)
         sources = release.project.sources
@@ -119,8 +114,22 @@ class ReleaseBuilder:
                 inputs = await asyncio.to_thread(_build_inputs, source, self.options.build)
                 groups.setdefault(inputs, []).append(source)
                 release.build_ids[source.name] = uuid.uuid4().hex[:8]
+        artifacts |= await self._build_all(release, list(groups.values()))
+        release.artifacts |= {source.name: artifacts[source.name] for source in sources}
+
+    async def _install_builder(self, sources: Iterable[Source]) -> None:
+        """Install a builder, after asking, if a source needs one and there is none."""
+        needs_builder = any(one.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED) for one in sources)
+        if needs_builder and self._may_install:
+            if not await find_builder() and not await find_builder(cache=self._cache):
+                preflight.require_consent_to_install(preflight.BUILD_PROGRAMS, yes=self.options.trust.approves_all)
+                await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
+            self._may_install = False
+
+    async def _build_all(self, release: Release, groups: list[list[Source]]) -> dict[str, Artifact]:
+        """Build one image for each group, all at the same time. Return the artifacts by their sources' names."""
         if self.options.trust.confirm and len(groups) > 1:  # another build's output would bury a question
-            for group in groups.values():
+            for group in groups:
                 await seek_approvals(group[0], self.options.build, self._sandbox, self._cache)
 
         async def build_group(group: list[Source]) -> list[Artifact]:
@@ -129,12 +138,11 @@ class ReleaseBuilder:
 
         try:
             async with asyncio.TaskGroup() as tasks:
-                builds = [tasks.create_task(build_group(group)) for group in groups.values()]
+                builds = [tasks.create_task(build_group(group)) for group in groups]
         except ExceptionGroup as failures:
             first = failures.exceptions[0]
             raise first from first.__cause__
-        artifacts |= {artifact.source.name: artifact for build in builds for artifact in build.result()}
-        release.artifacts |= {source.name: artifacts[source.name] for source in sources}
+        return {artifact.source.name: artifact for build in builds for artifact in build.result()}
 
     async def prepare(self, source: Source) -> Artifact:
         """Build a source without delivering it. The next release takes this image, unless the files have changed."""
