@@ -112,8 +112,17 @@ def test_the_line_of_an_invalid_byte_is_named(tmp_path):
 
 
 def test_a_comment_of_an_environment_file_may_have_any_bytes(tmp_path):
-    (tmp_path / ".env").write_bytes(b"# caf\xe9\nA=b\n")
-    assert read_env_file(tmp_path / ".env", {}, set()) == {"A": "b"}
+    (tmp_path / ".env").write_bytes(b"# caf\xe9\nA=b # caf\xe9\nB='c' # caf\xe9\n")
+    assert read_env_file(tmp_path / ".env", {}, set()) == {"A": "b", "B": "c"}
+    (tmp_path / "raw.env").write_bytes(b"# caf\xe9\nA=b\n")
+    assert read_raw_env_file(tmp_path / "raw.env", {}) == {"A": "b"}
+
+
+@pytest.mark.parametrize("value", [b'"a\n# caf\xe9\n"', b"'a\n# caf\xe9'", b"a#caf\xe9"])
+def test_a_value_that_looks_like_a_comment_must_be_utf_8(tmp_path, value):
+    (tmp_path / ".env").write_bytes(b"A=" + value)
+    with pytest.raises(EncodingError, match=r"\.env.*the variable 'A' has other bytes"):
+        read_env_file(tmp_path / ".env", {}, set())
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-32", "latin-1"])

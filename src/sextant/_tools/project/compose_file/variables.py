@@ -18,7 +18,6 @@ _ASSIGNMENT = re.compile(
     r"""[ \t]*(?:#[^\n]*)?(?:\n|\Z)""",
     re.DOTALL,
 )
-_UNDECODED = re.compile("[\udc80-\udcff]")
 _SKIPPED = re.compile(r"(?:\s|#[^\n]*)*")
 _ESCAPES = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True)) | {"$": "$$"}
 _MAX_NESTING = 20
@@ -116,8 +115,13 @@ def read_env_file(
         except DevError as error:
             line = text.count("\n", 0, position) + 1
             raise DevError(f"{file}:{line}: {error}") from error
+        _require_utf8(file, match["name"], match["single"] or match["double"] or _without_comment(match["plain"] or ""))
         position = match.end()
     return values
+
+
+def _without_comment(plain: str) -> str:
+    return plain.partition(" #")[0].strip()
 
 
 def _assigned_value(match: re.Match[str], variables: Mapping[str, str], unset: set[str]) -> str | None:
@@ -127,21 +131,31 @@ def _assigned_value(match: re.Match[str], variables: Mapping[str, str], unset: s
         unescaped = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), match["double"])
         return interpolate(unescaped, variables, unset)
     if match["plain"] is not None:
-        return interpolate(match["plain"].partition(" #")[0].strip(), variables, unset)
+        return interpolate(_without_comment(match["plain"]), variables, unset)
     return variables.get(match["name"])
 
 
 def _read(file: Path, boundary: Boundary) -> str:
-    """Return the text of an environment file, which must be UTF-8 outside its comment lines."""
-    lines = decode_text(boundary.read(file), file, "surrogateescape").replace("\r\n", "\n").split("\n")
-    for number, line in enumerate(lines, 1):
-        if _UNDECODED.search(line) and not line.lstrip().startswith("#"):
-            raise EncodingError(file, f"line {number} has other bytes")
-    return _UNDECODED.sub("\ufffd", "\n".join(lines))
+    """Return the text of an environment file. Comments may have any bytes, so ``_require_utf8`` checks the rest."""
+    return decode_text(boundary.read(file), file, "surrogateescape").replace("\r\n", "\n")
+
+
+def _require_utf8(file: Path, name: str, value: str) -> None:
+    """Refuse a variable that has bytes which ``_read`` could not decode."""
+    try:
+        f"{name}={value}".encode()
+    except UnicodeEncodeError:
+        raise EncodingError(file, f"the variable {name!a} has other bytes") from None
 
 
 def read_raw_env_file(file: Path, variables: Mapping[str, str], boundary: Boundary = UNBOUNDED) -> dict[str, str]:
     """Return the variables of an ``env_file`` with ``format: raw``, in which quotes and ``$`` mean nothing."""
-    lines = _read(file, boundary).split("\n")
-    entries = (line.lstrip().partition("=") for line in lines if line.strip() and not line.lstrip().startswith("#"))
-    return {key: value if equals else variables[key] for key, equals, value in entries if equals or key in variables}
+    values = {}
+    for line in map(str.lstrip, _read(file, boundary).split("\n")):
+        if not line or line.startswith("#"):
+            continue
+        name, equals, value = line.partition("=")
+        _require_utf8(file, name, value)
+        if equals or name in variables:
+            values[name] = value if equals else variables[name]
+    return values
