@@ -1,5 +1,7 @@
 """``sextant compose`` on a project that ``dev`` runs: the commands that reach its workloads, and the takeover."""
 
+import contextlib
+import json
 import signal
 import tarfile
 
@@ -25,7 +27,16 @@ WRITE = "exec my_db sh -c 'for folder in /v/*; do echo kept >$folder/index.html;
 READ = "exec my_db sh -c 'cat /v/*/index.html'"
 
 
-def test_eight_commands_reach_the_workloads_and_the_others_say_why_not(compose):
+@contextlib.contextmanager
+def no_place_for_archives(compose):
+    folder = compose.cluster.data_dir / "set-aside" / f"default.{compose.name}"
+    folder.parent.mkdir(exist_ok=True)
+    folder.touch()
+    yield folder
+    folder.unlink()
+
+
+def test_nine_commands_reach_the_workloads_and_the_others_say_why_not(compose):
     web = service(depends_on=after("my_db", "healthy"))
     compose.define(top=DATA, my_db=DB, web=web, tool=service(profiles=["tools"]))
     compose.dev()
@@ -44,10 +55,11 @@ def test_eight_commands_reach_the_workloads_and_the_others_say_why_not(compose):
     assert compose("logs --no-log-prefix my_db").lines == ["begun"] * 2
 
     before = compose("ps -q").lines
-    refused = ["create", "start", "stop", "kill", "rm -sf", "scale web=2", "pause", "top", "events", "wait web"]
+    refused = ["stop", "kill", "rm -sf", "pause", "top", "events", "wait web"]
     refused += ["images", "volumes", "stats", "attach web", "watch --no-up", "exec --privileged web true"]
     for line in [*refused, "run -v .:/v web true", "run --build web true"]:
         assert "workloads of 'sextant dev'" in compose(line, code=1).err
+    compose("start")
     assert compose("ps -q").lines == before
     compose("down")
     assert (compose.states(), objects(compose, "deployments")) == ({}, [])
@@ -66,13 +78,12 @@ def test_up_takes_over_every_volume_file_port_and_running_service(compose):
     assert compose("ps -q").lines == before
 
     compose.define(top=DATA, **services)
-    folder = compose.cluster.data_dir / "set-aside" / f"default.{compose.name}"
-    folder.parent.mkdir(exist_ok=True)
-    folder.touch()
-    assert "cannot be set aside" in compose("up -d web", code=1).err
+    with no_place_for_archives(compose) as folder:
+        assert "cannot be set aside" in compose("up -d web", code=1).err
+    assert compose.states() == {"my_db": "exited", "web": "exited", "tool": "exited"}
+    compose("start web")
+    assert compose.states() == {"my_db": "exited", "web": "running", "tool": "exited"}
     assert len(objects(compose, "deployments")) == 3
-    folder.unlink()
-    compose("--profile tools restart")
 
     printed = compose("up -d web").err
     assert objects(compose, "deployments") == []
@@ -85,11 +96,108 @@ def test_up_takes_over_every_volume_file_port_and_running_service(compose):
         assert [member.name for member in archive if member.isreg()] == ["outside/rows"]
         assert len(archive.extractfile("outside/rows").read().split()) == 50000
 
+    compose("stop -t0 tool")
+    compose("up -d web")
+    assert compose.states()["tool"] == "exited"
+
     compose("--profile * down -t0")
     compose.dev()
     assert compose(READ).lines == ["kept"] * 2
     compose.dev("--docker --once")
     assert (compose(READ).lines, objects(compose, "deployments")) == (["kept"] * 2, [])
+
+
+def test_a_service_that_ran_brings_neither_its_profile_nor_its_finished_jobs_along(compose):
+    tools = {"profiles": ["tools"]}
+    job = service("echo ran >>/v/runs", volumes=["data:/v"], user="0", **tools)
+    tool = service(depends_on=after("job", "completed_successfully"), volumes=["/own"], user="0", **tools)
+    web = service(volumes=["data:/v"])
+    compose.define(top=DATA, web=web, job=job, tool=tool)
+    compose.dev("--once --profile tools")
+    compose("exec tool touch /own/kept")
+    optional = after("reset", "started", required=False)
+    compose.define(top=DATA, web=web | {"depends_on": optional}, job=job, tool=tool, reset=service(**tools))
+    compose("up -d --renew-anon-volumes")
+    assert compose.states() == {"web": "running", "tool": "running", "job": "created"}
+    assert (compose("exec web cat /v/runs").out, compose("exec tool ls /own").out) == ("ran\n", "kept\n")
+
+
+def test_the_anonymous_volumes_of_replicas_are_set_aside_after_the_given_timeout(compose):
+    deaf = service("trap '' TERM; exec sleep inf", stop_grace_period="1h")
+    compose.define(web=deaf | {"volumes": ["/v/own", "/v/empty"], "scale": 2, "user": "0"})
+    compose.dev()
+    for index in (1, 2):
+        compose(f"exec --index {index} web sh -c 'mkdir /v/own/dev; echo {index} >/v/own/dev/number'")
+    printed = compose("up -d -t 1").err
+    found = []
+    for path in (compose.cluster.data_dir / "set-aside" / f"default.{compose.name}").iterdir():
+        assert f"/v/own, /v/empty, which no container gets, are now in {path}" in printed
+        with tarfile.open(path) as archive:
+            found.append(archive.extractfile("v/own/dev/number").read())
+    assert sorted(found) == [b"1\n", b"2\n"]
+
+
+@pytest.mark.parametrize("consent", ["flag", "answer"])
+def test_what_gets_no_successor_is_deleted_only_with_consent(compose, consent):
+    top = {"secrets": {"key": {"environment": "PATH"}}}
+    web = service(secrets=["key"], ports=["5086:80"])
+    compose.define(top=top, web=web, old=service())
+    (compose.folder / "k8s").mkdir()
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "token"}}
+    (compose.folder / "k8s/token.yaml").write_text(json.dumps(secret))
+    compose.dev()
+    compose("run -d --name migration web")
+    compose.define(top=top, web=web)
+    before = compose("ps -q web").lines
+    for line in ("--yes up -d", "create", "scale web=2", "watch"):
+        assert "replace these: deployment/old, secret/token, migration\n" in compose(line, code=1, stdin="y\n").err
+    assert compose.at_terminal("up -d", b"n\n")[0] == 1
+    assert (compose("ps -q web").lines, len(objects(compose, "deployments,secrets"))) == (before, 4)
+    if consent == "flag":
+        compose("up -d --remove-orphans")
+    else:
+        assert compose.at_terminal("up -d", b"y\n")[0] == 0
+    assert (compose.states(), objects(compose, "deployments")) == ({"web": "running"}, [])
+
+
+def test_workloads_stay_while_a_setting_asks_for_them(compose):
+    compose.define(web=service())
+    compose.dev()
+    before = compose("ps -q").lines
+    assert "SEXTANT_COMPOSE_KUBERNETES asks" in compose("up -d", "SEXTANT_COMPOSE_KUBERNETES=1", code=1).err
+    compose.define(top={"x-sextant": {"kubernetes": True}}, web=service())
+    assert "'sextant dev --once'" in compose("up -d --remove-orphans", code=1).err
+    assert compose("ps -q").lines == before
+
+
+@pytest.mark.parametrize(
+    ("line", "added"),
+    [("create", {"new": "created"}), ("up --no-start", {"new": "created"}), ("scale web=2", {"web-2": "running"})],
+)
+def test_create_and_scale_take_over_and_leave_running_what_ran(compose, line, added):
+    compose.define(db=service(), web=service())
+    compose.dev()
+    compose.define(db=service(), web=service(), new=service())
+    compose(line)
+    assert (compose.states(), objects(compose, "deployments")) == ({"db": "running", "web": "running"} | added, [])
+
+
+def test_watch_ends_if_its_takeover_fails_and_a_later_command_starts_what_ran(compose):
+    db = service("touch /outside; exec sleep inf", user="0")
+    compose.define(db=db, web=service())
+    compose.dev()
+    compose.define(db=db, web=service(image="127.0.0.1:9/missing"))
+    assert "Watch enabled" not in compose("watch", code=1).out
+    assert compose.states() == {"db": "running", "web": "running"}
+
+    compose.define(db=db, web=service(working_dir="/etc/passwd/below"))
+    with no_place_for_archives(compose):
+        assert "cannot be set aside" in compose("watch web", code=1).err
+    assert "Cannot mkdir" in compose("up -d web", code=1).err
+    assert objects(compose, "deployments") == []
+    compose.define(db=db, web=service())
+    compose("up -d web")
+    assert compose.states() == {"db": "running", "web": "running"}
 
 
 @needs_buildah

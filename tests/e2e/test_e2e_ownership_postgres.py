@@ -178,6 +178,9 @@ def test_the_last_releases_workloads_become_containers_which_go_back_to_it(new_s
     site.commit_rows()
 
     machine.release = CURRENT
+    servers = site.servers()
+    refused = machine.sextant("compose", "up", "-d")
+    assert (refused.code, "'sextant upgrade'" in refused.err, site.servers()) == (1, True, servers), refused.err
     machine.succeed("upgrade")
     site.commit_rows()
     site.compose("up -d")

@@ -100,7 +100,7 @@ class Sequence:
 
     @property
     def is_left_to_dev(self) -> bool:
-        """Whether ``compose`` refuses ``start`` and ``stop``."""
+        """Whether ``compose`` refuses ``stop``, and its ``start`` means the workloads."""
         project = self.project
         return not self.makes_workloads and WORKLOADS in project.forms and project.running != CONTAINERS
 
@@ -218,10 +218,10 @@ class Sequence:
 
     def _sextant_start(self) -> None:
         """Running containers stay, also beside stopped workloads. One may wake just before the command looks."""
-        if self.is_left_to_dev:
-            self._check_left_to_dev("start")
-            return
         self._compose(SEXTANT, "start")
+        if self.is_left_to_dev:
+            self.project.start(self.ledger, WORKLOADS, SEXTANT)
+            return
         has_woken = self.project.may_wake and self._running_form() == CONTAINERS
         if has_woken or self.project.running == CONTAINERS:
             self.project.start(self.ledger, CONTAINERS, SEXTANT)

@@ -59,7 +59,7 @@ def is_possible(step: str, sequence: Sequence) -> bool:
     if project.is_moved and step not in AFTER_A_MOVE:
         return False
     if step in ("sextant-start", "sextant-stop") and sequence.is_left_to_dev and project.may_wake:
-        return False  # whether it is refused depends on whether a container has woken
+        return False  # which form it means depends on whether a container has woken
     if step in CRASHES:
         return bool(project.running)
     conditions = {

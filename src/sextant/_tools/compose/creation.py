@@ -54,8 +54,9 @@ class Creation:
 
     def chosen(self, definition: Definition) -> list[str]:
         """Return the services that get containers: the named ones, or all, with their dependencies."""
-        named = list(self.services or definition.services)
-        names = named if self.no_deps else definition.with_dependencies(named)
+        requested = definition.requested
+        named = list(self.services or requested.services)
+        names = named if self.no_deps else requested.with_dependencies(named)
         if not (names or definition.has_all_resources):
             raise RefusalError("no service selected")
         return names

@@ -54,6 +54,13 @@ class Definition:
     """What it was before one service was changed for a one-off, which does not concern the others."""
     has_all_resources: bool = False
     """Whether ``up`` also creates the networks and volumes that no service uses."""
+    narrower: Definition | None = None
+    """What it was before ``with_running`` activated more profiles."""
+
+    @property
+    def requested(self) -> Definition:
+        """The project with only the profiles that the command line activates."""
+        return self.narrower or self
 
     @property
     def name(self) -> str:
@@ -180,6 +187,16 @@ def load_definition(
         default_name=choice.default_name,
     )
     return Definition(directory, files, model, boundary, has_all_resources=choice.has_all_resources)
+
+
+def with_running(definition: Definition, choice: Choice, named: Collection[str], running: Iterable[str]) -> Definition:
+    """Activate the profiles of the services that are ``running``, although the command has not ``named`` them."""
+    inactive = [name for name in running if name in definition.model.inactive_services]
+    if not inactive:
+        return definition
+    if not (wider := load_definition(choice, [*named, *inactive])):
+        raise DevError(f"{definition.files[0]} is gone")
+    return replace(wider, narrower=definition)
 
 
 def _variables(env_files: Sequence[Path]) -> dict[str, str]:

@@ -11,9 +11,10 @@ import enum
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from typing import TYPE_CHECKING, Any
 
+from sextant._tools.compose import running_marks
 from sextant._tools.compose.backend import Backend
 from sextant._tools.compose.containers.backend import ContainerBackend
-from sextant._tools.compose.definition import load_definition
+from sextant._tools.compose.definition import load_definition, with_running
 from sextant._tools.compose.docker_host import require_this_machine
 from sextant._tools.compose.engine.client import EngineError
 from sextant._tools.compose.engine.project import Project, find_place, project_containers
@@ -64,15 +65,29 @@ def open_containers(
         return finder.containers()
 
 
-def open_for_up(settings: Settings, services: Collection[str]) -> ContainerBackend:
+def open_for_up(settings: Settings, services: Collection[str], *, removes_orphans: bool = False) -> ContainerBackend:
     """Return a backend that takes the project over from ``dev``, if need be, when it creates containers."""
     with contextlib.closing(_Finder(settings, services, Need.CREATE)) as finder:
         finder.require_containers_possible()
-        if not finder.has_workloads:
-            return ContainerBackend(finder.project)
+    project = finder.project
+    interrupted = running_marks.read(project.layout, project.place) if project.place else []
+    if not finder.has_workloads:
+        return ContainerBackend(project, _inherit(project, services, interrupted))
     from sextant._tools.compose.convergence.takeover import Takeover
 
-    return ContainerBackend(finder.project, Takeover(finder.project, services))
+    takeover = Takeover(project)
+    inherited = _inherit(project, services, [*interrupted, *takeover.running])
+    takeover.prepare(removes_orphans=removes_orphans)
+    return ContainerBackend(project, inherited, takeover)
+
+
+def _inherit(project: Project, named: Collection[str], running: Collection[str]) -> list[str]:
+    """Return those of the ``running`` services that the Compose files have, and activate them."""
+    assert project.definition is not None, "only a project with Compose files gets containers"
+    if inherited := sorted(filter(project.definition.has, set(running))):
+        project.definition = with_running(project.definition, project.choice, named, inherited)
+        project.definition.require_complete(inherited)
+    return inherited
 
 
 def open_session(settings: Settings) -> BlockingSession:

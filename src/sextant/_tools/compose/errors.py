@@ -36,7 +36,7 @@ class RunByDevError(RefusalError):
     def __init__(self, subject: str) -> None:
         super().__init__(
             f"'{subject}' needs containers, and this project runs as the Kubernetes workloads of 'sextant dev'\n"
-            "ps, logs, port, exec, cp, run, restart and down work on those. "
+            "ps, logs, port, exec, cp, run, start, restart and down work on those. "
             "'sextant compose up' replaces them with containers, which get their volumes"
         )
 

@@ -1,7 +1,7 @@
 """What a project's workloads leave for the containers that follow them. See docs/format/docker.md.
 
-``down`` and then ``up`` moves a project from workloads to containers. In between nothing in the cluster tells the
-workloads' host names, or which dangling volumes were their last. So ``down`` leaves that in a file.
+Once the workloads are gone, nothing in the cluster tells their host names, or which dangling volumes were their last.
+So ``down`` and a takeover first write that to a file.
 """
 
 import json

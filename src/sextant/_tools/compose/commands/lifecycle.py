@@ -1,8 +1,10 @@
 """``start``, ``stop``, ``restart``, ``kill``, ``pause`` and ``unpause``, which act on the containers that exist."""
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Any
 
+from sextant._tools.compose.backend import Backend
+from sextant._tools.compose.containers.backend import ContainerBackend
 from sextant._tools.compose.dispatch import Need, open_containers, open_project
 from sextant._tools.compose.engine.project import Container
 from sextant._tools.compose.errors import RefusalError
@@ -25,7 +27,11 @@ class StartOptions:
 
 
 def start(settings: Settings, options: StartOptions) -> None:
-    backend = open_containers(settings, options.services, "start", Need.WAKE)
+    with open_project(settings, options.services, Need.WAKE) as backend:
+        _start(backend, options)
+
+
+def _start(backend: Backend[Any], options: StartOptions) -> None:
     project = backend.project
     existing = backend.services()
     defined = project.definition.services if project.definition else {}
@@ -37,7 +43,8 @@ def start(settings: Settings, options: StartOptions) -> None:
             raise RefusalError(f'service "{name}" has no container to start')
     if not services:
         raise RefusalError(f'no container found for project "{project.name}": not found')
-    backend.check_start(services)
+    if isinstance(backend, ContainerBackend):
+        backend.check_start(services)
     starter = Starter(backend, services)
     starter.start(options.wait_timeout)
     if options.wait:

@@ -61,7 +61,7 @@ class UpOptions(AttachedOptions):
 def up(settings: Settings, options: UpOptions) -> int | None:
     if options.menu:
         raise RefusalError("--menu is not supported")
-    backend = open_for_up(settings, options.services)
+    backend = open_for_up(settings, options.services, removes_orphans=options.remove_orphans)
     definition = _apply_flags(backend, options)
     chosen = options.chosen(definition)
     for name in (options.exit_code_from, *options.attach):
@@ -70,8 +70,11 @@ def up(settings: Settings, options: UpOptions) -> int | None:
     if options.watch:
         _watch_attached(backend, options)
         return None
+    if options.no_start:
+        _create_only(backend, options)
+        return None
     services = backend.create(options)
-    if options.no_start or not definition.services:
+    if not definition.services:
         return None
     if not (options.detach or options.wait):
         return AttachedUp(backend, options, services).run()
@@ -89,6 +92,15 @@ def _apply_flags(backend: ContainerBackend, creation: Creation) -> Definition:
     project.output.shows_builds = not creation.quiet_build
     project.definition = scaled(project.definition, creation.scale)
     return project.definition
+
+
+def _create_only(backend: ContainerBackend, creation: Creation) -> None:
+    """Create the containers. As in Compose, a service that runs is not left stopped by that alone."""
+    services = backend.create(creation)
+    if inherited := [service for service in services if service.name in backend.inherited]:
+        names = ", ".join(service.name for service in inherited)
+        backend.project.output.progress(f"note: the services that ran as workloads go on running: {names}")
+        Starter(backend, inherited).start()
 
 
 def _watch_attached(backend: ContainerBackend, options: UpOptions) -> None:
@@ -159,9 +171,9 @@ class CreateOptions(Creation):
 
 
 def create(settings: Settings, options: CreateOptions) -> None:
-    backend = open_containers(settings, options.services, "create", Need.CREATE)
+    backend = open_for_up(settings, options.services, removes_orphans=options.remove_orphans)
     _apply_flags(backend, options)
-    backend.create(options)
+    _create_only(backend, options)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -173,7 +185,7 @@ class ScaleOptions:
 def scale(settings: Settings, options: ScaleOptions) -> None:
     names = tuple(text.partition("=")[0] for text in options.assignments)
     creation = Creation(services=names, scale=options.assignments, no_deps=options.no_deps)
-    backend = open_containers(settings, names, "scale", Need.CREATE)
+    backend = open_for_up(settings, names)
     _apply_flags(backend, creation)
     Starter(backend, backend.create(creation)).start()
 

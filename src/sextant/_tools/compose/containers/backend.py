@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._tools.compose import running_marks
 from sextant._tools.compose.backend import AnonymousVolumes, History, Service
 from sextant._tools.compose.containers import describing
 from sextant._tools.compose.definition import Definition
@@ -35,22 +36,40 @@ class ContainerBackend(ContainerLifecycle):
     _convergence: Convergence
     """That of the last ``create``, which knows how to make a one-off."""
 
-    def __init__(self, project: Project, takeover: Takeover | None = None) -> None:
+    def __init__(self, project: Project, inherited: Sequence[str] = (), takeover: Takeover | None = None) -> None:
         super().__init__(project)
         self._takeover = takeover
-        self.inherited = takeover.running if takeover else []
-        """The services that ran as workloads when the command began."""
+        self.inherited = inherited
+        """The services that ran as workloads, and so must run when the command ends."""
 
     def chosen(self, definition: Definition, creation: Creation) -> list[str]:
-        """Return the services that get containers: those that the command asks for, and the inherited ones."""
-        inherited = definition.with_dependencies(name for name in self.inherited if name in definition.services)
+        """Return the services that the command asks for, and the inherited ones."""
+        inherited = [name for name in self.inherited if name in definition.services]
         return list(dict.fromkeys([*creation.chosen(definition), *inherited]))
 
-    def end_workloads(self) -> None:
+    def with_inherited_dependencies(self, names: Sequence[str]) -> list[str]:
+        """Add the dependencies of the inherited among ``names``, whose volumes those may mount. They need not start."""
+        assert self.project.definition is not None, "a command that creates containers has files"
+        needed = self.project.definition.with_dependencies(name for name in names if name in self.inherited)
+        return list(dict.fromkeys([*names, *needed]))
+
+    def end_workloads(self, grace_seconds: int | None) -> None:
         """Remove the workloads that the project is being taken over from, if it still has them."""
         if self._takeover:
-            self._takeover.remove_workloads()
+            self._takeover.remove_workloads(grace_seconds)
             self._takeover = None
+
+    def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
+        yield from super().start(service, raise_if_cancelled)
+        self._remove_running_mark(service)
+
+    def stop(self, service: Service[Container], grace_seconds: int | None) -> None:
+        super().stop(service, grace_seconds)
+        self._remove_running_mark(service)
+
+    def _remove_running_mark(self, service: Service[Container]) -> None:
+        if self.project.place and not service.is_one_off:
+            running_marks.remove(self.project.layout, self.project.place, [service.name])
 
     def containers(
         self,
@@ -117,8 +136,9 @@ class ContainerBackend(ContainerLifecycle):
 
         assert self.project.definition is not None, "a command that creates containers has files"
         self.project.output.builds_use_stdout = not creation.one_off
-        self._convergence = Convergence(self, self.chosen(self.project.definition, creation), creation)
-        return services_of(self._convergence.run())
+        chosen = self.chosen(self.project.definition, creation)
+        self._convergence = Convergence(self, self.with_inherited_dependencies(chosen), creation)
+        return services_of([one for one in self._convergence.run() if one.service in chosen])
 
     def prepare_run(self, creation: Creation) -> list[Service[Container]]:
         return self.create(creation)
@@ -135,9 +155,9 @@ class ContainerBackend(ContainerLifecycle):
         kept: set[str] = set()
         if keeps_dependencies:
             existing = {one.service for one in self.containers(all=True)}
-            kept = {key for key in existing if not creation.is_named(key)}
+            kept = {key for key in existing if not (creation.is_named(key) or key in self.inherited)}
         to_start = [key for key, service in watcher.services.items() if service.rules or key not in kept]
-        watcher.run(to_start if starts else [])
+        watcher.run(to_start if starts else [], must_start=bool(self._takeover))
 
     def check_start(self, services: Sequence[Service[Container]]) -> None:
         """Refuse if another project has taken a container's port: its clients would reach the wrong server."""

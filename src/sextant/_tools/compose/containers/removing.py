@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Iterator, Sequence
 
+from sextant._tools.compose import running_marks
 from sextant._tools.compose.backend import AnonymousVolumes
 from sextant._tools.compose.convergence.networks import remove_networks
 from sextant._tools.compose.convergence.removal import (
@@ -31,6 +32,7 @@ def taking_down(project: Project, removed: Sequence[Container], request: TakeDow
     had_containers = bool(removed or project.containers(all=True, one_offs=True))
     if project.place:
         Background(_load_api_client)
+        running_marks.remove(project.layout, project.place, request.services)
     remove_failed_hooks(project, {one.service for one in removed})
     yield
     remove_networks(project)

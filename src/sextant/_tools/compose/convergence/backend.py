@@ -13,14 +13,16 @@ from sextant._tools.compose.engine.project import Container, Project
 class EngineBackend(Backend[Container], Protocol):
     """See ``containers.backend`` for what each member promises."""
 
-    inherited: list[str]
+    inherited: Sequence[str]
 
     @property
     def project(self) -> Project: ...
 
     def chosen(self, definition: Definition, creation: Creation) -> list[str]: ...
 
-    def end_workloads(self) -> None: ...
+    def with_inherited_dependencies(self, names: Sequence[str]) -> list[str]: ...
+
+    def end_workloads(self, grace_seconds: int | None) -> None: ...
 
     def removing(
         self, services: Sequence[Service[Container]], volumes: AnonymousVolumes

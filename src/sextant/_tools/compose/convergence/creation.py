@@ -102,7 +102,7 @@ class Convergence:
         self._duplicates = {(one.service, one.number) for one in surplus if one.docker_folder}
         self._networks.create_missing()
         self._networks.require_replaceable()
-        self._backend.end_workloads()
+        self._backend.end_workloads(self._creation.timeout)
         self._allow_any_port()
         remove_containers(project, list(users.values()), self._creation.timeout)
         for key in replaced_volumes:
@@ -178,6 +178,11 @@ class Convergence:
         change.new |= dict.fromkeys(range(first, first + scale - len(numbers)))
         return change
 
+    def _renews_volumes(self, service: str) -> bool:
+        """Whether ``--renew-anon-volumes`` means a service. It spares one that is only inherited from ``dev``."""
+        is_requested = service in self._definition.requested.services
+        return self._creation.renew_anon_volumes and self._creation.is_named(service) and is_requested
+
     def _has_diverged(self, plan: ServicePlan, container: Container) -> bool:
         summary = container.summary
         if container.labels[labels.CONFIG_HASH] != plan.hash or self._images.is_pending(plan.key):
@@ -238,7 +243,7 @@ class Convergence:
     def _release_anonymous_volumes(self, changes: dict[str, _Change]) -> None:
         from sextant._tools.compose.convergence.cluster.claims import renew_claims
 
-        renewed = [key for key, change in changes.items() if change.new and self._creation.is_named(key)]
+        renewed = [key for key, change in changes.items() if change.new and self._renews_volumes(key)]
         old = [container for key in renewed for container in changes[key].replaced]
         names = {volume["Name"] for volume in anonymous_volumes(self._project, old)}
         leaving = {one.id for change in changes.values() for one in (*change.replaced, *change.surplus)}
@@ -255,7 +260,7 @@ class Convergence:
             return
         from sextant._tools.compose.convergence.cluster.carrying import restore_claims
 
-        kept = [key for key in former if not (self._creation.renew_anon_volumes and self._creation.is_named(key))]
+        kept = [key for key in former if not self._renews_volumes(key)]
         restore_claims(self._project, {name: uid for key in kept for name, uid in former[key].items()})
         forget_volumes(self._project, list(former))
 
@@ -301,7 +306,7 @@ class Convergence:
         name = plan.container_name(number)
         output.event("Container", old.name if old else name, "Recreate" if old else "Creating")
         body = self.body(service, number)
-        is_renewed = self._creation.renew_anon_volumes and self._creation.is_named(service)
+        is_renewed = self._renews_volumes(service)
         add_anonymous_volumes(self._project, body, self._images.of(service), None if is_renewed else old)
         holder = old or next((one for one in self._existing if one.name == name), None)
         if old:

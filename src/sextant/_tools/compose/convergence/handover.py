@@ -13,9 +13,9 @@ from pathlib import Path
 from sextant._cluster.layout import Layout
 from sextant._cluster.settings import load_settings
 from sextant._systems.containers.docker.access import wait_for_engine
-from sextant._tools.compose import labels
+from sextant._tools.compose import labels, running_marks
 from sextant._tools.compose.definition import Choice, Definition, load_definition
-from sextant._tools.compose.engine.client import NOT_FOUND, EngineError
+from sextant._tools.compose.engine.client import EngineError
 from sextant._tools.compose.engine.project import Container, Place, Project, list_containers, place_of
 from sextant._tools.compose.engine.volumes import mounted
 from sextant._tools.compose.settings import Settings
@@ -25,6 +25,7 @@ from sextant._tools.project.errors import DevError
 
 async def hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
     """Remove the project's containers, if it has any. ``keeps_files`` is False if the project is being deleted."""
+    running_marks.remove(layout, place)
     stored = (layout.runtime / "docker" / folder for folder in ("containers", "volumes.v1"))
     if not any(any(folder.glob("*")) for folder in stored):  # asking would load the engine
         return
@@ -108,7 +109,7 @@ def _has_removed_itself(project: Project, container: Container) -> bool:
     try:
         return bool(project.engine.get(f"{container.path}/json")["State"]["Status"] == "removing")
     except EngineError as error:
-        return error.status == NOT_FOUND and error.message.startswith("No such container")
+        return error.is_about_missing_container
 
 
 def _definition_of(project: Project, files: Sequence[str], directory: str, *, warns: bool) -> Definition | None:

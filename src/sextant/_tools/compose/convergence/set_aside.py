@@ -17,7 +17,7 @@ import orjson
 
 from sextant._shared.foundation.files.atomic import fsync_dir, make_dir
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._tools.compose.engine.client import NOT_FOUND, Stream, ignoring
+from sextant._tools.compose.engine.client import NOT_FOUND, EngineError, Stream, ignoring
 from sextant._tools.compose.engine.project import Container, Project
 
 _DELETED = 2
@@ -25,6 +25,7 @@ _DELETED = 2
 _SOCKET_MODE = 1 << 24
 """Go's ``fs.ModeSocket``."""
 _INITS = ("/sbin/docker-init", "/usr/sbin/docker-init")
+_WRITTEN_FILES = "/sextant/written-files"
 
 
 def set_aside(project: Project, container: Container) -> Path | None:
@@ -39,9 +40,20 @@ def set_aside(project: Project, container: Container) -> Path | None:
     return archive
 
 
-def set_aside_of_pod(project: Project, service: str, container_id: str) -> Path | None:
-    """Like ``set_aside``, for the stopped container of a pod on the engine's node."""
-    with project.engine.stream("GET", "/sextant/written-files", {"container": container_id}) as reply:
+def can_set_aside_of_pods(project: Project) -> bool:
+    """Whether the engine can archive a pod's files. That of a cluster which is not upgraded yet lacks the route."""
+    try:
+        project.engine.get(_WRITTEN_FILES, {"container": "none"})
+    except EngineError as error:
+        if error.status != NOT_FOUND:
+            raise
+        return error.is_about_missing_container
+    return True
+
+
+def set_aside_of_pod(project: Project, service: str, container_id: str, volumes: list[str]) -> Path | None:
+    """Like ``set_aside``, for a pod's stopped container on the engine's node, with the ``volumes`` at some paths."""
+    with project.engine.stream("GET", _WRITTEN_FILES, {"container": container_id, "volume": volumes}) as reply:
         if reply.status == HTTPStatus.NO_CONTENT:
             return None
         archive = _archive_path(project, service, container_id)

@@ -42,6 +42,11 @@ class EngineError(SextantError):
         self.status = status
         self.message = message
 
+    @property
+    def is_about_missing_container(self) -> bool:
+        """Whether the container is gone. An unknown route has the same status."""
+        return self.status == NOT_FOUND and self.message.startswith("No such container")
+
 
 class NoEngineError(EngineError):
     """The engine cannot be reached, or has ended before its reply did."""

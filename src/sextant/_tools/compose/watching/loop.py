@@ -2,6 +2,7 @@
 
 Beyond Compose, and as in ``dev``'s loop: an edit of a Compose file or Dockerfile is applied, a failed sync becomes a
 rebuild, a container that another command has created gets the earlier edits, and no failure ends the loop.
+Only a takeover from ``dev`` must succeed before the loop begins.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from sextant._shared.wire.http.messages import TransportError
 from sextant._tools.compose.convergence.backend import EngineBackend
 from sextant._tools.compose.convergence.creation import Convergence
 from sextant._tools.compose.creation import Creation
-from sextant._tools.compose.definition import Definition, load_definition
+from sextant._tools.compose.definition import Definition, load_definition, with_running
 from sextant._tools.compose.engine.client import EngineError, NoEngineError
 from sextant._tools.compose.engine.lifecycle import services_of
 from sextant._tools.compose.engine.project import Container
@@ -61,10 +62,10 @@ class Watcher:
         """By service, what was synced since its build."""
         self._synced_ids: set[str] = set()
 
-    def run(self, to_start: Collection[str]) -> None:
-        """Build and start some services, then watch until interrupted."""
+    def run(self, to_start: Collection[str], *, must_start: bool) -> None:
+        """Build and start some services, then watch until interrupted. With ``must_start``, a failed start raises."""
         self._stale = dict.fromkeys(to_start, False)
-        with self._reporting():
+        with contextlib.nullcontext() if must_start else self._reporting():
             self._converge(list(to_start), self._creation)
         for service in self.services.values():
             with self._reporting():
@@ -170,11 +171,13 @@ class Watcher:
     def _reload(self) -> None:
         """Read the Compose files again, and mark the services whose definitions have changed."""
         before = self._definition
-        definition = load_definition(self._project.choice, [*self._creation.services, *self._backend.inherited])
+        choice = self._project.choice
+        named = self._creation.services
+        definition = load_definition(choice, named)
         if not definition or (definition.name, definition.directory) != (before.name, before.directory):
             raise RefusalError(f"the Compose files no longer define the project {before.name}")
-        definition.require_complete(self._creation.services)
-        self._define(definition)
+        definition.require_complete(named)
+        self._define(with_running(definition, choice, named, self._backend.inherited))
         shared = ("volumes", "networks", "secrets", "configs")
         kinds = {kind for kind in shared if before.model.document.get(kind) != definition.model.document.get(kind)}
         for key in self.services:
@@ -237,7 +240,8 @@ class Watcher:
             return
         project = self._project
         is_first = creation is self._creation or not project.containers(names)
-        Convergence(self._backend, names, replace(creation, build=True)).run()
+        created = self._backend.with_inherited_dependencies(names) if is_first else names
+        Convergence(self._backend, created, replace(creation, build=True)).run()
         for key in filter(self._definition.builder_of, names):
             self._edits.pop(key, None)
         self._stale |= dict.fromkeys(names, False)

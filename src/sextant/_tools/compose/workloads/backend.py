@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.kinds.projects import ProjectService
+from sextant._tools.compose import running_marks
 from sextant._tools.compose.backend import History, Service
 from sextant._tools.compose.cluster.session import Container, containers_of
 from sextant._tools.compose.errors import NO_FILE, RefusalError
@@ -95,6 +96,7 @@ class WorkloadBackend(WorkloadLifecycle):
         session = self.project
         has_left_files = False
         if session.record:
+            running_marks.remove(session.layout, session.place, request.services)
             if session.definition:
                 self.call(prepare_move(session, request))
             removal = ProjectRemoval(session, self._workloads_of(services), request)
@@ -115,7 +117,7 @@ class WorkloadBackend(WorkloadLifecycle):
         if has_left_files:
             raise RefusalError(FILES_LEFT)
 
-    def make_way_for_containers(self, keep_files: Callable[[Container], None]) -> None:
+    def make_way_for_containers(self, keep_files: Callable[[Container], None], grace_seconds: int | None) -> None:
         """Remove all workloads and one-offs, and leave every claim. ``keep_files`` first gets each stopped replica."""
         from sextant._tools.compose.workloads.removing import FILES_LEFT, ProjectRemoval
 
@@ -123,7 +125,7 @@ class WorkloadBackend(WorkloadLifecycle):
         everything = TakeDown((), deletes_volumes=False, images="")
         removal = ProjectRemoval(self.project, self._workloads_of(services), everything)
         self.call(removal.begin())
-        stop_services(self, services, None)
+        stop_services(self, services, grace_seconds)
         for container in self.containers(all=True):
             keep_files(container)
         in_parallel(partial(remove, self), services)

@@ -233,6 +233,10 @@ class Deployer:
         """Delete the project's empty namespaces and the like. Return why each other cluster-wide object stays."""
         return await self._remover().remove_holders(volumes=volumes)
 
+    async def prunable(self) -> list[Found]:
+        """Return the objects that ``prune`` may delete if it keeps none, and spares the volumes."""
+        return await self._remover().prunable()
+
     async def own_objects(self, *, everywhere: bool) -> list[Found]:
         """Return the project's namespaced objects."""
         return await self._remover().namespaced_objects(everywhere=everywhere)

@@ -161,6 +161,11 @@ class Remover:
         await self._give_back(kept_uids)
         return self._deleted, spared
 
+    async def prunable(self) -> list[Found]:
+        """Return the objects that ``prune`` may delete if it keeps none, and spares the volumes."""
+        found = await self._unused((), everywhere=True)
+        return [one for one in found if not (one.is_claim or one.has_keep_policy or _may_hold_data(one.resource))]
+
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """Delete the project's empty namespaces, its CRDs without objects, and its unclaimed PersistentVolumes.
 

@@ -260,7 +260,7 @@ class Mounter:
             content = os.fsencode(self._model.variables[variable])
         else:
             content = definition.pop("content").encode()
-        name = volumes.object_name(f"{full_name}-{kind[:-1]}")
+        name = volumes.file_object_name(kind, full_name)
         target = posixpath.normpath(target)
         self._take_owner(service, kind, file, target)
         mode = file.take_field("Mode", mode) & (rules.READABLE | rules.EXECUTABLE)

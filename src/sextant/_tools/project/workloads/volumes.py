@@ -54,8 +54,23 @@ def anonymous_volume(prefix: str, target: str, *, is_built: bool, replicas: int)
     which would otherwise stay those of the first build.
     """
     if replicas > 1 or (is_built and holds_dependencies(target)):
-        return {"name": f"anonymous-{digest(target)}", "emptyDir": {}}
+        return {"name": _unclaimed_name(target), "emptyDir": {}}
     return claimed_volume(anonymous_claim_name(prefix, target))
+
+
+def unclaimed_anonymous_paths(pod: JSONObject) -> list[str]:
+    """Return the paths of a pod's anonymous volumes that last only as long as the pod."""
+    mounts = pod["spec"]["containers"][0].get("volumeMounts") or ()
+    return [mount["mountPath"] for mount in mounts if mount["name"] == _unclaimed_name(mount["mountPath"])]
+
+
+def _unclaimed_name(target: str) -> str:
+    return f"anonymous-{digest(target)}"
+
+
+def file_object_name(kind: str, full_name: str) -> str:
+    """Return the name of the Secret or ConfigMap for one of a project's ``secrets`` or ``configs``, the ``kind``."""
+    return object_name(f"{full_name}-{kind[:-1]}")
 
 
 def mounted_anonymously(workload: JSONObject) -> set[str]:

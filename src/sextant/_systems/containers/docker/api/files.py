@@ -5,7 +5,7 @@ import base64
 import contextlib
 import json
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Mapping
 from pathlib import Path, PurePosixPath
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
@@ -96,28 +96,41 @@ async def changes(call: Call) -> Reply:
 async def written_files(call: Call) -> Reply:
     """Archive what a pod's ``container`` has written outside its mounts, for ``compose up`` before it deletes the pod.
 
-    The reply has no content if there are only folders, the points of its mounts and the state of ``dev``'s supervisor.
+    Each ``volume`` is the path of a mount whose content is added. The reply has no content if those are empty, and the
+    container has written only folders, the points of its mounts and the state of ``dev``'s supervisor.
     """
     metadata = call.engine.daemon.metadata
     if (container := metadata.state.find_container(call.text("container"))) is None:
         raise NotFoundError(f"No such container: {call.text('container')}")
     rootfs = await asyncio.to_thread(metadata.snapshotter.mount, container.snapshot_key)
-    mounts = [mount["containerPath"] for mount in container.config.get("mounts") or ()]
+    mounts = {mount["containerPath"]: mount["hostPath"] for mount in container.config.get("mounts") or ()}
+    volumes = await asyncio.to_thread(_filled_mounts, mounts, call.query.get("volume", ()))
     written = []
     for path, kind in await list_changes(metadata.snapshotter, container.snapshot_key, rootfs):
         is_provided = any(map(PurePosixPath(path).is_relative_to, [*mounts, _SUPERVISOR_HOME]))
         if kind != DELETED and not is_provided:
             written.append((path, kind))
-    if not await asyncio.to_thread(has_files, rootfs, written):
+    if not (volumes or await asyncio.to_thread(has_files, rootfs, written)):
         return Response(204)
 
     async def pieces() -> AsyncIterator[bytes]:
         yield b""
-        async with contextlib.aclosing(call.engine.store.archives.read_layer(rootfs, written)) as archive:
+        async with contextlib.aclosing(call.engine.store.archives.read_layer(rootfs, written, volumes)) as archive:
             async for piece in archive:
                 yield piece
 
     return await _reply_when_ready([("content-type", "application/x-tar")], pieces())
+
+
+def _filled_mounts(sources: Mapping[str, str], paths: Iterable[str]) -> list[Mount]:
+    """Return the mounts at ``paths`` that are not empty. ``sources`` has each mount's folder on the node."""
+    mounts = []
+    for path in paths:
+        if path not in sources:
+            raise InvalidParameterError(f"the container has no volume at {path}")
+        if any(Path(sources[path]).iterdir()):
+            mounts.append(Mount(os.path.realpath(sources[path]), path, is_writable=True))
+    return mounts
 
 
 def _target(call: Call) -> tuple[Container, str]:

@@ -14,7 +14,7 @@ from sextant._systems.containers.docker.daemon import Daemon
 from sextant._systems.containers.docker.errors import DockerError, NotFoundError
 from sextant._systems.containers.docker.files import forking, worker
 from sextant._systems.containers.docker.files.changes import DELETED, Change
-from sextant._systems.containers.docker.files.view import View
+from sextant._systems.containers.docker.files.view import Mount, View
 from sextant._systems.containers.docker.times import format_time
 from sextant._systems.containers.runtime.system.descriptors import Descriptor
 
@@ -51,10 +51,12 @@ class Archives:
             await started.result()
             yield started
 
-    async def read_layer(self, root: Path, changes: Iterable[Change]) -> AsyncGenerator[bytes]:
-        """Yield the pieces of an image layer with the ``changes`` below ``root``."""
+    async def read_layer(
+        self, root: Path, changes: Iterable[Change], mounts: Sequence[Mount] = ()
+    ) -> AsyncGenerator[bytes]:
+        """Yield the pieces of an image layer with the ``changes`` below ``root``, and all that is in the ``mounts``."""
         paths = [(path, kind == DELETED) for path, kind in changes]
-        async with self._start("read_layer", View(str(root)), paths=paths) as started:
+        async with self._start("read_layer", View(str(root), mounts), paths=paths) as started:
             await started.result()
             async for piece in started:
                 yield piece

@@ -78,6 +78,8 @@ def _read_layer(view: View, paths: list[tuple[str, bool]]) -> None:
             archive.add_whiteout(path.lstrip("/"))
         else:
             archive.add(path, path.lstrip("/"))
+    for mount in view.mounts:
+        archive.add_tree(mount.destination, mount.destination.lstrip("/"))
     archive.finish()
 
 

@@ -1,0 +1,56 @@
+"""Finds what a takeover would delete although no container takes its place."""
+
+from collections.abc import Sequence
+
+from sextant._shared.kube.apimachinery import meta
+from sextant._shared.kube.client.resources import CONFIGMAPS, NETWORKPOLICIES, SECRETS, SERVICES
+from sextant._shared.kube.kinds.containers import DROPPED_ANNOTATION
+from sextant._shared.kube.kinds.docker_annotations import BEST_EFFORT
+from sextant._shared.kube.kinds.podreferences import references_of
+from sextant._shared.kube.kinds.projects import PUBLISHES_ANNOTATION, SERVICE_ANNOTATION, ProjectService, State
+from sextant._tools.compose.cluster.session import Session
+from sextant._tools.compose.convergence.cluster.sessions import in_session
+from sextant._tools.compose.definition import Definition
+from sextant._tools.project.deploying.applying import Deployer
+from sextant._tools.project.deploying.removal import Found
+from sextant._tools.project.workloads.volumes import file_object_name
+
+
+@in_session
+async def orphaned_objects(session: Session) -> list[str]:
+    """Name the one-offs, and the objects that are made from no service of the Compose files, as in ``secret/key``."""
+    definition = session.definition
+    assert definition is not None, "only a project with Compose files gets containers"
+    services = [one for one in await session.all_services() if SERVICE_ANNOTATION in meta.annotations(one.workload)]
+    succeeded = {meta.uid(one.workload) for one in services if definition.has(one.name)}
+    companions = _companions(definition, services)
+    names = []
+    for one in await Deployer(session.client, *session.place).prunable():
+        is_near = meta.namespace(one.obj) == session.place[1]
+        is_companion = is_near and (one.resource.plural, meta.name(one.obj)) in companions
+        if not (meta.uid(one.obj) in succeeded or is_companion or _is_marked_as_generated(one)):
+            names.append(one.name)
+    one_offs = [one.name for one in await session.one_offs() if one.replica.state is not State.REMOVING]
+    return sorted(names) + one_offs
+
+
+def _companions(definition: Definition, services: Sequence[ProjectService]) -> set[tuple[str, str]]:
+    """Return the resource and name of the Services, Secrets and ConfigMaps that are generated with the workloads."""
+    found = set()
+    for service in services:
+        workload = meta.name(service.workload)
+        found |= {(SERVICES.plural, workload), (SERVICES.plural, f"{workload}-localhost")}
+        references = references_of(service.template)
+        found |= {(plural, name) for plural, _, name in references if plural in (SECRETS.plural, CONFIGMAPS.plural)}
+    for kind, resource in (("secrets", SECRETS), ("configs", CONFIGMAPS)):  # they outlast a `down` of their service
+        for entry in definition.model.document.get(kind, {}).values():
+            found.add((resource.plural, file_object_name(kind, entry["name"])))
+    return found
+
+
+def _is_marked_as_generated(one: Found) -> bool:
+    """Whether an object stands for a service's published port or networks, or for its containers."""
+    annotations = meta.annotations(one.obj)
+    if one.resource.kind == NETWORKPOLICIES.kind:
+        return BEST_EFFORT in annotations
+    return one.resource.kind == SERVICES.kind and bool(annotations.keys() & {PUBLISHES_ANNOTATION, DROPPED_ANNOTATION})
