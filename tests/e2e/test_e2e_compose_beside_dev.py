@@ -182,6 +182,14 @@ def test_create_and_scale_take_over_and_leave_running_what_ran(compose, line, ad
     assert (compose.states(), objects(compose, "deployments")) == ({"db": "running", "web": "running"} | added, [])
 
 
+def test_a_service_that_a_takeover_scales_to_zero_stays_away(compose):
+    compose.define(db=service(), web=service())
+    compose.dev()
+    compose("scale web=0")
+    compose("up -d db")
+    assert compose.states() == {"db": "running"}
+
+
 def test_watch_ends_if_its_takeover_fails_and_a_later_command_starts_what_ran(compose):
     db = service("touch /outside; exec sleep inf", user="0")
     compose.define(db=db, web=service())

@@ -61,15 +61,16 @@ class ContainerBackend(ContainerLifecycle):
 
     def start(self, service: Service[Container], raise_if_cancelled: Callable[[], None]) -> Iterator[Container]:
         yield from super().start(service, raise_if_cancelled)
-        self._remove_running_mark(service)
+        self._remove_running_mark(service.name)
 
     def stop(self, service: Service[Container], grace_seconds: int | None) -> None:
         super().stop(service, grace_seconds)
-        self._remove_running_mark(service)
+        if not service.is_one_off:
+            self._remove_running_mark(service.name)
 
-    def _remove_running_mark(self, service: Service[Container]) -> None:
-        if self.project.place and not service.is_one_off:
-            running_marks.remove(self.project.layout, self.project.place, [service.name])
+    def _remove_running_mark(self, service: str) -> None:
+        if self.project.place:
+            running_marks.remove(self.project.layout, self.project.place, [service])
 
     def containers(
         self,
@@ -138,7 +139,10 @@ class ContainerBackend(ContainerLifecycle):
         self.project.output.builds_use_stdout = not creation.one_off
         chosen = self.chosen(self.project.definition, creation)
         self._convergence = Convergence(self, self.with_inherited_dependencies(chosen), creation)
-        return services_of([one for one in self._convergence.run() if one.service in chosen])
+        containers = [one for one in self._convergence.run() if one.service in chosen]
+        for scaled_to_zero in set(self.inherited) - {one.service for one in containers}:
+            self._remove_running_mark(scaled_to_zero)
+        return services_of(containers)
 
     def prepare_run(self, creation: Creation) -> list[Service[Container]]:
         return self.create(creation)
