@@ -124,7 +124,7 @@ def test_up_is_idempotent_and_ps_port_ls_and_logs_describe_it(compose):
     first = compose("up -d")
     assert first.err.index("my_db-1 Healthy") < first.err.index(f"Container {compose.name}-web-1 Started")
     again = compose("up -d", "PYTHONPROFILEIMPORTTIME=1")
-    assert (again.out, again.err.count("-1 Running"), "_compose.workloads" in again.err) == ("", 2, False)
+    assert (again.out, again.err.count("-1 Running"), "sextant._tools.compose.workloads" in again.err) == ("", 2, False)
     header, db, row = compose("ps").lines
     assert header.split() == ["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"]
     assert ("(healthy)" in db, row.endswith("8080/tcp, 127.0.0.1:5000->80/tcp")) == (True, True)
