@@ -27,9 +27,14 @@ WRITE = "exec my_db sh -c 'for folder in /v/*; do echo kept >$folder/index.html;
 READ = "exec my_db sh -c 'cat /v/*/index.html'"
 
 
+def folder_of_archives(compose):
+    namespace = objects(compose, "pods")[0]["metadata"]["namespace"]
+    return compose.cluster.data_dir / "set-aside" / f"{namespace}.{compose.name}"
+
+
 @contextlib.contextmanager
 def no_place_for_archives(compose):
-    folder = compose.cluster.data_dir / "set-aside" / f"default.{compose.name}"
+    folder = folder_of_archives(compose)
     folder.parent.mkdir(exist_ok=True)
     folder.touch()
     yield folder
@@ -130,7 +135,7 @@ def test_the_anonymous_volumes_of_replicas_are_set_aside_after_the_given_timeout
         compose(f"exec --index {index} web sh -c 'mkdir /v/own/dev; echo {index} >/v/own/dev/number'")
     printed = compose("up -d -t 1").err
     found = []
-    for path in (compose.cluster.data_dir / "set-aside" / f"default.{compose.name}").iterdir():
+    for path in folder_of_archives(compose).iterdir():
         assert f"/v/own, /v/empty, which no container gets, are now in {path}" in printed
         with tarfile.open(path) as archive:
             found.append(archive.extractfile("v/own/dev/number").read())
@@ -142,10 +147,9 @@ def test_what_gets_no_successor_is_deleted_only_with_consent(compose, consent):
     top = {"secrets": {"key": {"environment": "PATH"}}}
     web = service(secrets=["key"], ports=["5086:80"])
     compose.define(top=top, web=web, old=service())
-    (compose.folder / "k8s").mkdir()
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "token"}}
-    (compose.folder / "k8s/token.yaml").write_text(json.dumps(secret))
-    compose.dev()
+    (compose.folder / "token.yaml").write_text(json.dumps(secret))
+    compose.dev("--once -f compose.yaml -f token.yaml")
     compose("run -d --name migration web")
     compose.define(top=top, web=web)
     before = compose("ps -q web").lines

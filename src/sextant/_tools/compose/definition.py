@@ -89,10 +89,12 @@ class Definition:
         entries = self.services.get(service, {}).get("depends_on", {})
         return {name: entry for name, entry in entries.items() if name in self.services}
 
-    def with_dependencies(self, services: Iterable[str]) -> list[str]:
+    def with_dependencies(self, services: Iterable[str], *, only_required: bool = False) -> list[str]:
         found = list(dict.fromkeys(services))
         for service in found:
-            found += [name for name in self.dependencies(service) if name not in found]
+            for name, entry in self.dependencies(service).items():
+                if name not in found and (not only_required or entry["required"]):
+                    found.append(name)
         return found
 
     def build_contexts(self, services: Iterable[str]) -> list[str]:

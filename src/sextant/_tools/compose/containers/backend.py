@@ -48,9 +48,10 @@ class ContainerBackend(ContainerLifecycle):
         return list(dict.fromkeys([*creation.chosen(definition), *inherited]))
 
     def with_inherited_dependencies(self, names: Sequence[str]) -> list[str]:
-        """Add the dependencies of the inherited among ``names``, whose volumes those may mount. They need not start."""
+        """Add what the inherited among ``names`` require, as they may mount its volumes. It need not start."""
         assert self.project.definition is not None, "a command that creates containers has files"
-        needed = self.project.definition.with_dependencies(name for name in names if name in self.inherited)
+        inherited = [name for name in names if name in self.inherited]
+        needed = self.project.definition.with_dependencies(inherited, only_required=True)
         return list(dict.fromkeys([*names, *needed]))
 
     def end_workloads(self, grace_seconds: int | None) -> None:

@@ -16,6 +16,7 @@ from sextant._shared.foundation.formats.go.durations import parse_nanoseconds, p
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.project.compose_file import syntax
 from sextant._tools.project.compose_file.shapes import (
+    Extension,
     Key,
     Keys,
     ListOf,
@@ -569,5 +570,6 @@ PROJECT = Record(
         "secrets": MapOf(_SECRET, key_pattern=_NAME),
         "configs": MapOf(_CONFIG, key_pattern=_NAME),
         "models": MapOf(_MODEL),
+        "x-sextant": Extension(),
     }
 )
