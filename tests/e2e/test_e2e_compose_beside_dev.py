@@ -145,7 +145,7 @@ def test_the_anonymous_volumes_of_replicas_are_set_aside_after_the_given_timeout
 @pytest.mark.parametrize("consent", ["flag", "answer"])
 def test_what_gets_no_successor_is_deleted_only_with_consent(compose, consent):
     top = {"secrets": {"key": {"environment": "PATH"}}}
-    web = service(secrets=["key"], ports=["5086:80"])
+    web = service("exec httpd -f -p 8080", secrets=["key"], ports=["5086:8080"])
     compose.define(top=top, web=web, old=service())
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "token"}}
     (compose.folder / "token.yaml").write_text(json.dumps(secret))
