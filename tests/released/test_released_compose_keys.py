@@ -15,9 +15,14 @@ from tests.support.docker.compose import generator
 pytestmark = [pytest.mark.slow, pytest.mark.uncompiled]
 
 PRINT_PODS = """
-import json, pathlib
-from sextant.dev.compose.translation import translate_model
-from sextant.dev.composefile.loading import load_model
+import importlib.util, json, pathlib
+
+if importlib.util.find_spec("sextant._tools"):
+    from sextant._tools.project.compose_file.loading import load_model
+    from sextant._tools.project.workloads.translation import translate_model
+else:
+    from sextant._project.compose_file.loading import load_model
+    from sextant._project.workloads.translation import translate_model
 
 model = load_model([pathlib.Path("compose.yaml")], {})
 pods = {}
