@@ -75,6 +75,10 @@ def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, la
     compose("exec api touch /note")
 
     upgrade(compose, cluster)
+    compose("exec api test -e /note")
+    if form == "workloads":  # as the upgrade notes say, the next `dev` makes new pods, which have a seccomp filter
+        compose.dev()
+        compose("exec api touch /note")
     for _ in range(2):
         compose.start(form)
         compose("exec api test -e /note")
