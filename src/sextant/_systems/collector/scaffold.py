@@ -119,9 +119,7 @@ FACTORY = processor("$name", $Config, build, {Signal.TRACES: Stability.ALPHA})
 from pathlib import Path
 
 from sextant.plugins import Host
-from sextant.telemetry import Payload, Settings, Signal, Stability, exporter
-from sextant.telemetry import QueueConfig, RetryConfig
-from sextant.telemetry import SendingExporter
+from sextant.telemetry import Payload, QueueConfig, RetryConfig, SendingExporter, Settings, Signal, Stability, exporter
 
 from $name.config import $Config
 
@@ -154,9 +152,7 @@ FACTORY = exporter("$name", $Config, build, dict.fromkeys(Signal, Stability.ALPH
 
 from collections.abc import Mapping
 
-from sextant.telemetry import Consumer, Payload, Settings, Signal, Stability, receiver
-from sextant.telemetry import TracesBuilder
-from sextant.telemetry import PollingReceiver
+from sextant.telemetry import Consumer, Payload, PollingReceiver, Settings, Signal, Stability, TracesBuilder, receiver
 
 from $name.config import $Config
 
@@ -261,8 +257,7 @@ async def test_what_arrives_is_written(tmp_path: Path) -> None:
     ),
     "receiver": (
         """\
-from sextant.plugins import VirtualClock
-from sextant.plugins import StandaloneHost
+from sextant.plugins import StandaloneHost, VirtualClock
 from sextant.telemetry import Signal
 """,
         """\
@@ -277,7 +272,7 @@ async def test_it_ticks() -> None:
 """,
     ),
     "connector": (
-        ("from sextant.telemetry import Signal\nfrom sextant.testing.telemetry_conformance import SinkOutlets\n"),
+        "from sextant.telemetry import Signal\nfrom sextant.testing.telemetry_conformance import SinkOutlets\n",
         """\
 async def test_a_span_becomes_a_record() -> None:
     sink: Sink = SinkOutlets()
