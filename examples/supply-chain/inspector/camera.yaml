@@ -6,9 +6,8 @@ spec:
   template:
     metadata: {labels: {app: camera}}
     spec:
-      hostNetwork: true
       terminationGracePeriodSeconds: 1
       containers:
         - name: camera
           image: localhost:5000/inspector/camera
-          args: ["http://127.0.0.1:8008/v2/models/inspector.staging/infer"]
+          args: ["http://inference.kube-system:8008/v2/models/inspector.staging/infer"]
