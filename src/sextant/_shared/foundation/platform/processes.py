@@ -36,12 +36,10 @@ def is_own_user(user: int) -> bool:
 
 def user_id_of(name: str) -> int | None:
     """Return the ID of the user with that name, or None if there is none."""
-    if sys.platform == "win32":
-        return None
-    try:
-        return pwd.getpwnam(name).pw_uid
-    except KeyError:
-        return None
+    if sys.platform != "win32":
+        with suppress(KeyError):
+            return pwd.getpwnam(name).pw_uid
+    return None
 
 
 def which(name: str, path: str | None = None) -> str | None:
