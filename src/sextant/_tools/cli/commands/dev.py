@@ -372,7 +372,7 @@ async def _run(
     from sextant._cluster.images import open_build_cache
     from sextant._shared.images.remote.access import user_access
     from sextant._shared.kube.client.endpoint import connect
-    from sextant._tools.compose.convergence.handover import hand_over
+    from sextant._tools.compose.convergence.handover import EngineHandOver
     from sextant._tools.dev.debugging.session import DebugSession
     from sextant._tools.dev.pipeline.loop import WatchLoop
     from sextant._tools.dev.pipeline.pipeline import Pipeline
@@ -385,6 +385,7 @@ async def _run(
     cache = open_build_cache(target.layout, user_access(), lambda line: show(line, err=True))
     client = connect(target.config, user_agent="sextant-dev")
     reservation = contextlib.ExitStack()
+    hand_over = EngineHandOver()
     try:
         if target.is_local and mode == "--delete":
             placer = Placer(client, options, target.namespace, is_fixed=is_fixed)

@@ -23,20 +23,30 @@ from sextant._tools.compose.threads import in_parallel
 from sextant._tools.project.errors import DevError
 
 
-async def hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
-    """Remove the project's containers, if it has any. ``keeps_files`` is False if the project is being deleted."""
-    running_marks.remove(layout, place)
+class EngineHandOver:
+    """``dev``'s access to what a project has on the engine. ``HandOver`` documents the methods."""
+
+    async def remove_containers(self, layout: Layout, place: Place, *, keeps_files: bool) -> None:
+        running_marks.remove(layout, place)
+        if await _finds_engine(layout):
+            await asyncio.to_thread(_hand_over, layout, place, keeps_files=keeps_files)
+
+    async def owns_volume(self, layout: Layout, place: Place, name: str) -> bool:
+        return await _finds_engine(layout) and await asyncio.to_thread(_owns_volume, layout, place, name)
+
+
+async def _finds_engine(layout: Layout) -> bool:
+    """Wait for the engine, and return False if there is none, or it has neither containers nor volumes."""
     stored = (layout.runtime / "docker" / folder for folder in ("containers", "volumes.v1"))
     if not any(any(folder.glob("*")) for folder in stored):  # asking would load the engine
-        return
+        return False
     if (settings := load_settings(layout)) and not settings.has_docker_engine:
-        return
+        return False
     await wait_for_engine(layout.docker_socket)
-    await asyncio.to_thread(_hand_over, layout, place, keeps_files=keeps_files)
+    return True
 
 
-def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
-    from sextant._tools.compose.convergence.adoption import adopt_volumes
+def _project_at(layout: Layout, place: Place) -> Project:
     from sextant._tools.compose.convergence.cluster.records import read_own_record
 
     project = Project(Settings(data_dir=layout.root, no_ansi=True))
@@ -45,6 +55,17 @@ def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
     project.name, project.folder = record.compose_name, Path(record.folder)
     if record.compose_files:
         project.definition = _definition_of(project, record.compose_files, "", warns=False)
+    return project
+
+
+def _owns_volume(layout: Layout, place: Place, name: str) -> bool:
+    return any(volume["Name"] == name for volume in _project_at(layout, place).volumes())
+
+
+def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
+    from sextant._tools.compose.convergence.adoption import adopt_volumes
+
+    project = _project_at(layout, place)
     if containers := project.own(list_containers(project.engine, labels.PROJECT)):
         _take_down(project, containers, keeps_files=keeps_files)
     elif keeps_files and project.definition:

@@ -133,7 +133,7 @@ class Pipeline(ProjectPipeline):
         """
         project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
         if self.target.is_local:
-            await share_client_volumes(self.client, project, self.target.namespace, self._approver)
+            await share_client_volumes(self.client, project, self.target.namespace, self._approver, self._owns_volume)
         if not last:
             await self.salvaged.request_existing()
             await self.salvaged.collect()

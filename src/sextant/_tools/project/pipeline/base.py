@@ -67,9 +67,13 @@ from sextant._tools.project.workloads.requirements import require_demands
 
 
 class HandOver(typing.Protocol):
-    """Removes what ``compose`` runs of a project on the engine. ``place`` is the project's name and namespace."""
+    """What either Compose has made for a project on the engine. ``place`` is the project's name and namespace."""
 
-    async def __call__(self, layout: Layout, place: tuple[str, str], *, keeps_files: bool) -> None: ...
+    async def remove_containers(self, layout: Layout, place: tuple[str, str], *, keeps_files: bool) -> None:
+        """Remove the project's containers, if it has any. ``keeps_files`` is False if the project is being deleted."""
+
+    async def owns_volume(self, layout: Layout, place: tuple[str, str], name: str) -> bool:
+        """Whether a volume is the project's, so that its workloads get it without an approval."""
 
 
 class ProjectPipeline:
@@ -279,9 +283,14 @@ class ProjectPipeline:
     async def _remove_containers(self, *, keeps_files: bool) -> None:
         """Take the project over from ``compose``."""
         if self._hand_over and self.target.is_local:
-            await self._hand_over(
+            await self._hand_over.remove_containers(
                 self.target.layout, (self.options.name, self.target.namespace), keeps_files=keeps_files
             )
+
+    async def _owns_volume(self, name: str) -> bool:
+        if not self._hand_over:
+            return False
+        return await self._hand_over.owns_volume(self.target.layout, (self.options.name, self.target.namespace), name)
 
     def _warn_once(self, warnings: Iterable[str], kind: str = "warning") -> None:
         for warning in warnings:

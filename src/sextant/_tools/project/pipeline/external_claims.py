@@ -3,7 +3,7 @@
 import json
 import shlex
 import string
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from sextant._cluster.invocation import to_type
@@ -91,9 +91,12 @@ async def require_external(client: RestClient, project: Project, namespace: str,
             raise missing_external(name, namespace)
 
 
-async def share_client_volumes(client: RestClient, project: Project, namespace: str, approver: Approver) -> None:
+async def share_client_volumes(
+    client: RestClient, project: Project, namespace: str, approver: Approver, is_own: Callable[[str], Awaitable[bool]]
+) -> None:
     """Give ``namespace`` a twin of each of the project's volumes that a Docker client has made, after an approval.
 
+    A volume needs none if it ``is_own``, as Docker Compose has made it for this project.
     A claim that the namespace has of its own takes precedence.
     """
     wanted = [obj for obj in project.contents.compose.objects if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind]
@@ -108,8 +111,9 @@ async def share_client_volumes(client: RestClient, project: Project, namespace: 
             del near[name]
         original = original_of(near[name], claims) if name in near else made.get(volume)
         if original and client_volume(original):
-            reason = f"is the volume {client_volume(original)} of a Docker client"
-            await approver.decide([Concern(obj, reason, needs_approval=True)])
+            if not await is_own(client_volume(original)):
+                reason = f"is the volume {client_volume(original)} of a Docker client"
+                await approver.decide([Concern(obj, reason, needs_approval=True)])
             if name not in near:
                 await make_twin(client, original, name, namespace)
 
