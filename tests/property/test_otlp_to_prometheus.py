@@ -156,13 +156,13 @@ def test_the_server_refuses_malformed_requests_and_ignores_the_encoding(seeds):
             message = accepted_form(data)
             if message is None:
                 with pytest.raises((DecodeError, ValueError), match=r"Error parsing|wrong wireType"):
-                    handler._read(data, handler.PROTOBUF, warm)
+                    handler._read(data, handler.PROTOBUF, warm, set())
                 with contextlib.suppress(DecodeError):  # unchecked, too, the walk fails in no other way
                     warm.columns(data)
                 continue
-            found = handler._read(data, handler.PROTOBUF, warm)
+            found = handler._read(data, handler.PROTOBUF, warm, set())
             batch, problems = translator.Translator(settings).columns(message.SerializeToString())
-            assert (columns(found.keyed), found.problems) == (columns(batch), problems), seed
+            assert (columns(found.samples), found.problems) == (columns(batch), problems), seed
 
 
 def columns(batch):

@@ -63,7 +63,7 @@ def test_the_managed_etcd_is_scraped(layout):
 
 
 def test_the_rules_of_an_earlier_release_are_replaced_unless_they_were_edited(layout):
-    command = [peer("git"), "show", "2acaf782:src/sextant/_cluster/defaults/alerts.yaml"]
+    command = [peer("git"), "show", "2acaf782:src/sextant/cluster/defaults/alerts.yaml"]
     earlier = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False).stdout
     if not earlier:
         pytest.skip("the checkout has no history")
