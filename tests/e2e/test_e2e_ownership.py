@@ -47,6 +47,17 @@ def test_a_later_container_does_not_stand_in_for_a_restored_one(releases, tmp_pa
 
 
 @pytest.mark.long
+def test_up_replaces_a_later_container_whose_anonymous_volume_a_restore_has_taken(releases, tmp_path):
+    steps = """
+    docker-up sextant-down snapshot docker-up sextant-stop docker-down sextant-run restore-last-snapshot
+    sextant-up docker-run sextant-up restore-last-snapshot sextant-up dev
+    """
+    with new_sequence(Setup(), releases, tmp_path) as sequence:
+        for step in steps.split():
+            sequence.play(step)
+
+
+@pytest.mark.long
 def test_status_and_why_name_the_service_that_a_full_disk_keeps_down(releases, tmp_path):
     with new_sequence(Setup(), releases, tmp_path) as sequence, ThreadPoolExecutor() as pool:
         machine, is_over = sequence.machine, threading.Event()

@@ -25,7 +25,8 @@ def add_anonymous_volumes(project: Project, body: JSONObject, image: JSONObject,
     inherited = {mount["Destination"]: mount.get("Name") for mount in (old.summary["Mounts"] if old else ())}
     for mount in _sourceless_mounts(project, body["HostConfig"], image):
         target = mount["Target"]
-        if inherited.get(target) and not (is_rebuilt and holds_dependencies(target)):
+        is_there = target in inherited and inherited[target] in list_volumes(project)  # a restore may have taken it
+        if is_there and not (is_rebuilt and holds_dependencies(target)):
             mount["Source"] = inherited[target]
             continue
         claim = anonymous_claim(project, service, int(body["Labels"][labels.NUMBER]), target)

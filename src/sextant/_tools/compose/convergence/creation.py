@@ -28,7 +28,7 @@ from sextant._tools.compose.creation import Creation
 from sextant._tools.compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
 from sextant._tools.compose.engine.hooks import approved_digests, privileged_digests
 from sextant._tools.compose.engine.project import Container, Project, list_containers
-from sextant._tools.compose.engine.volumes import mounted
+from sextant._tools.compose.engine.volumes import list_volumes, mounted
 from sextant._tools.compose.errors import NoContainersError, RefusalError
 from sextant._tools.compose.moves import forget_volumes, read_former_services
 from sextant._tools.compose.steps.order import in_order
@@ -69,7 +69,9 @@ class Convergence:
         self._creation = creation
         self._one_off = creation.one_off
         self._existing = project.containers(all=True, one_offs=True)
-        if not (project.place and {one.service for one in self._existing if one.place} >= set(names)):
+        self._lost_volumes = _lost_volumes(project, self._existing)
+        is_placed = project.place and {one.service for one in self._existing if one.place} >= set(names)
+        if self._lost_volumes or not is_placed:  # what has taken a volume may have taken the namespace too
             from sextant._tools.compose.convergence.cluster.records import reserve_names
 
             project.place = reserve_names(project)
@@ -193,6 +195,7 @@ class Convergence:
             or not networks <= summary["NetworkSettings"]["Networks"].keys()
             or not self._volumes.are_mounted(plan.volumes, container)
             or self._has_lost_parent(plan, container)
+            or bool(self._lost_volumes & (mounted([container]) - self._volumes.planned_names()))
         )
 
     def _has_lost_parent(self, plan: ServicePlan, container: Container) -> bool:
@@ -376,6 +379,12 @@ class Convergence:
                 self._networks.reconnect(container)
         if is_chosen and container.state == "running" and not container.is_one_off:
             self._project.output.event("Container", container.name, "Running")
+
+
+def _lost_volumes(project: Project, containers: Sequence[Container]) -> set[str]:
+    """Return the volumes that stopped containers mount and the engine lacks, as after the restore of a snapshot."""
+    names = mounted(one for one in containers if not one.is_active)
+    return names - list_volumes(project).keys() if names else set()
 
 
 def _may_name_host(body: JSONObject) -> bool:

@@ -110,6 +110,10 @@ class Volumes:
         """Whether a container has those volumes of ``keys`` that exist."""
         return {self._find(self._plans[key]) for key in keys} - {""} <= mounted([container])
 
+    def planned_names(self) -> set[str]:
+        """Return the names of the planned volumes, also of those that do not exist yet."""
+        return {*self.names.values(), *(plan.name for plan in self._plans.values())}
+
     def users(self, key: str) -> list[Container]:
         return [one for one in list_containers(self._project.engine) if self.names[key] in mounted([one])]
 
