@@ -83,6 +83,6 @@ def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, la
         compose.start(form)
         compose("exec api test -e /note")
 
-    compose.define(api=service(build="api", stop_grace_period="10s"))
+    compose.define(api=service(build="api", stop_grace_period="11s"))
     compose.start(form)
     compose("exec api test ! -e /note")
