@@ -1,12 +1,14 @@
 """Gives a project the record and the namespace that its workloads would have."""
 
+from dataclasses import replace
+
 from sextant._shared.foundation.files.folders import is_gone
 from sextant._shared.kube.kinds.projects import resource_name
 from sextant._tools.compose.cluster.session import Session
 from sextant._tools.compose.convergence.cluster.sessions import in_session
 from sextant._tools.compose.engine.project import Place
 from sextant._tools.compose.identity import new_name
-from sextant._tools.project.records import Record, list_records, path_text
+from sextant._tools.project.records import Record, list_records, path_text, read_record, write_record
 
 
 @in_session
@@ -36,9 +38,20 @@ async def _reserve_names(session: Session) -> Place:
     from sextant._tools.compose.cluster.placing import placed
     from sextant._tools.compose.cluster.reading import service_options
 
+    if record and not await read_record(session.client, *session.place):
+        await _restore_record(session, record)
     session.new_name = new_name(await list_records(session.client), definition, session.choice)
     async with placed(session, service_options(session, lambda: definition, ())):
         return session.place
+
+
+async def _restore_record(session: Session, record: Record) -> None:
+    """Store a record that the containers have outlasted, so that ``dev`` finds the project in their namespace."""
+    from sextant._tools.project.deploying.ownership import Owner
+
+    await Owner(*session.place).ensure_namespace(session.client, record.namespace)
+    has_own_namespace = record.namespace.startswith(f"dev-{record.name}")
+    await write_record(session.client, replace(record, instead_of="default" if has_own_namespace else ""))
 
 
 reserve_names = in_session(_reserve_names)
