@@ -3,11 +3,12 @@
 import os
 import subprocess
 import sys
+from importlib.util import find_spec
 
 import pytest
 
 from sextant._cluster.layout import Layout, default_data_dir
-from sextant._tools.cli.fork_server import client, commands, fitness, protocol
+from sextant._tools.cli.fork_server import client, commands, fitness, protocol, server
 
 
 @pytest.mark.parametrize(
@@ -70,3 +71,7 @@ def test_the_client_imports_no_slow_module():
         "print(*sorted({'typing', 'functools', 'collections', 'enum', 're', 'socket'} & (set(sys.modules) - before)))"
     )
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, check=True).stdout == b"\n"
+
+
+def test_the_preloaded_modules_exist():
+    assert [name for name in server.MODULES if not find_spec(f"sextant._tools.{name}")] == []

@@ -14,14 +14,14 @@ from sextant._tools.cli.fork_server import fitness, protocol
 
 IDLE_SECONDS = 600.0
 MODULES = (
-    "_tools.cli.main",
+    "cli.main",
     *(f"cli.commands.{name}" for name in ("get", "describe", "logs", "wait", "api_resources", "apply", "delete")),
     *(f"cli.kubectl.{name}" for name in ("get", "describer", "apply", "delete", "podlogs")),
-    "_tools.cli.commands.compose",
-    *(f"_compose.commands.{name}" for name in ("ps", "logs", "up")),
-    "_tools.compose.convergence.creation",
+    "cli.commands.compose",
+    *(f"compose.commands.{name}" for name in ("ps", "logs", "up")),
+    "compose.convergence.creation",
 )
-"""What the usual commands import. A worker imports any other module itself."""
+"""What the usual commands import from ``_tools``. A worker imports any other module itself."""
 
 
 def serve(run_directory: Path) -> None:
@@ -47,7 +47,7 @@ def serve(run_directory: Path) -> None:
 def _preload() -> None:
     gc.disable()
     for module in MODULES:
-        import_module(f"sextant.{module}")
+        import_module(f"sextant._tools.{module}")
     codecs.lookup("idna")
     gc.collect()
     gc.freeze()  # a collection in a fork would copy the shared pages

@@ -283,7 +283,7 @@ NOBODY = "nobody, as in Docker"
 """The key only informs, or concerns another platform."""
 _COMMANDS = "the commands"
 _BUILDER = "the builder"
-_CONTAINERS = "_compose.configs"
+_CONTAINERS = "compose.configs"
 
 _ALONE = "a container is alone in its pod's cgroup"
 _NO_REAL_TIME = "pods get no real-time budget"
