@@ -105,7 +105,7 @@ def test_no_timer_loop_is_written_by_hand():
         if "async def" in (source := path.read_text(encoding="utf-8"))
         for name in offenders(source)
     }
-    assert sorted(found - EXCEPTIONS.keys()) == [], "use foundation._periodic.every"
+    assert sorted(found - EXCEPTIONS.keys()) == [], "use periodic.every"
     assert sorted(EXCEPTIONS.keys() - found) == [], "these exceptions are no longer needed"
 
 

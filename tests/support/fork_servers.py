@@ -54,7 +54,7 @@ class Commands:
 
     def processes(self) -> list[int]:
         """Return the pids of the server and its workers."""
-        ending, found = f"_fork_server.server\0{self.cluster.data_dir}/run\0".encode(), []
+        ending, found = f"fork_server.server\0{self.cluster.data_dir}/run\0".encode(), []
         for entry in Path("/proc").glob("[0-9]*/cmdline"):
             with contextlib.suppress(OSError):
                 if entry.read_bytes().endswith(ending):

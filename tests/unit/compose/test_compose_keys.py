@@ -110,7 +110,7 @@ def test_each_key_has_one_meaning(table):
     ],
 )
 def test_each_key_of_a_volume_or_file_is_accounted_for(section, keys):
-    assert set(schema.PROJECT.fields[section].entry.fields) == set(keys), "handle the key in _compose/configs"
+    assert set(schema.PROJECT.fields[section].entry.fields) == set(keys), "handle the key in compose/configs"
 
 
 @pytest.mark.parametrize(("part", "known"), [("Config", fields.CONFIG), ("HostConfig", fields.HOST_CONFIG)])
@@ -119,7 +119,7 @@ def test_the_engine_honours_the_field_of_each_key(part, known):
     honoured.add("UsernsMode")  # only `host` is passed on, which every container has
     paths = {key: row.field.split(".") for key, row in schema.SERVICE_KEYS.items()}
     lost = [key for key, path in paths.items() if path[0] == part and path[1] not in honoured]
-    assert lost == [], "_docker/model/fields.py lacks their fields, or lists them as HARMLESS or REFUSED"
+    assert lost == [], "docker/model/fields.py lacks their fields, or lists them as HARMLESS or REFUSED"
     assert set(pod.PROCESS_FIELDS[part]) <= honoured
 
 
