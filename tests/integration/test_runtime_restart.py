@@ -23,12 +23,17 @@ pytestmark = [*needs_containers, pytest.mark.ci]
 
 DAEMON = """
 import asyncio, sys
+from importlib.util import find_spec
 from pathlib import Path
-from sextant._shared.foundation.clock import SystemClock
-from sextant._shared.foundation.lifecycle import running
-from sextant._systems.containers.runtime.config import RuntimeConfig
-from sextant._systems.containers.runtime.net.bridge import BridgeConfig
-from sextant._systems.containers.runtime.server import RuntimeServer
+from pkgutil import resolve_name
+
+is_moved = find_spec("sextant._shared")  # 0.5.0 has no such package
+shared, containers = ("sextant._shared", "sextant._systems.containers") if is_moved else ("sextant", "sextant")
+SystemClock = resolve_name(f"{shared}.foundation.clock:SystemClock")
+running = resolve_name(f"{shared}.foundation.lifecycle:running")
+RuntimeConfig = resolve_name(f"{containers}.runtime.config:RuntimeConfig")
+BridgeConfig = resolve_name(f"{containers}.runtime.net.bridge:BridgeConfig")
+RuntimeServer = resolve_name(f"{containers}.runtime.server:RuntimeServer")
 
 async def main():
     config = RuntimeConfig(Path(sys.argv[1]), network=BridgeConfig(sys.argv[2], sys.argv[3]), runc=sys.argv[4])
@@ -53,7 +58,8 @@ class Daemon:
         """Start it; the block ends with kill -9."""
         bridge = self.config.network
         argv = [sys.executable, "-c", DAEMON, str(self.config.data_dir), bridge.name, bridge.pod_cidr, runc]
-        process = subprocess.Popen(argv, stdout=subprocess.PIPE, cwd=source)
+        environment = os.environ | ({"PYTHONPATH": str(source)} if source else {})
+        process = subprocess.Popen(argv, stdout=subprocess.PIPE, env=environment)
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == b"ready\n"

@@ -214,7 +214,7 @@ async def test_a_single_server_writes_no_coordination_keys_and_batches_quota_sta
         assert (await client.get(resources.RESOURCEQUOTAS, "q", "default"))["status"]["used"] == {"secrets": "40"}
     assert (await engine.range(RangeRequest(b"/registry/resourcequotas/default/q"))).kvs[0].version < 10
     own = await engine.range(RangeRequest(b"/sextant/", prefix_end(b"/sextant/")))
-    assert not own.kvs
+    assert [entry.key for entry in own.kvs] == [b"/sextant/migrations/v1/objects"]
 
 
 async def listed_servers(server):
