@@ -159,6 +159,8 @@ def generate(seed: int, stranger: str) -> dict:
     else:
         probe["image"] = "busybox"
     chosen = chance.choice(sorted(dealt.keys() - {"peer"}))
+    if any(isinstance(mount, dict) and mount.get("type") == "tmpfs" for mount in dealt[chosen].get("volumes", ())):
+        dealt[chosen].pop("pre_start", None)  # with both, Docker's own `up` fails with "get: no such volume"
     document["services"] = {"peer": dealt["peer"], chosen: dealt[chosen], "probe": probe}
     if seed % 3 == 0:
         own, _, resources = FAULTS[seed // 3 % len(FAULTS)].partition(" | ")
