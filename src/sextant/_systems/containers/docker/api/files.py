@@ -110,7 +110,8 @@ async def written_files(call: Call) -> Reply:
         is_provided = any(map(PurePosixPath(path).is_relative_to, [*mounts, _SUPERVISOR_HOME]))
         if kind != DELETED and not is_provided:
             written.append((path, kind))
-    if not (volumes or await asyncio.to_thread(has_files, rootfs, written)):
+    has_written = await asyncio.to_thread(has_files, rootfs, written)
+    if not (volumes or has_written):
         return Response(204)
 
     async def pieces() -> AsyncIterator[bytes]:
