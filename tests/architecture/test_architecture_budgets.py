@@ -54,6 +54,12 @@ def shadowed_annotations(node: ast.ClassDef) -> Iterator[ast.Name]:
             yield from (name for name in ast.walk(annotation) if isinstance(name, ast.Name) and name.id in method_names)
 
 
+def loads_lazily(path: Path) -> bool:
+    """Whether a file may import inside its functions, so that a command loads only what it needs."""
+    is_listed = any(path.is_relative_to(ROOT / "src/sextant" / folder) for folder in LOAD_LAZILY)
+    return is_listed and "addons" not in path.relative_to(ROOT).parts
+
+
 def test_nothing_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
     faults = []
     for path in SOURCES:
@@ -71,7 +77,7 @@ def test_nothing_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
                 f"{path}:{inner.lineno} imports {inner.module} inside a function"
                 for inner in statements(node)
                 if isinstance(inner, ast.ImportFrom) and (inner.module or "").startswith("sextant")
-                if not any(path.is_relative_to(ROOT / "src/sextant" / folder) for folder in LOAD_LAZILY)
+                if not loads_lazily(path)
             ]
     assert faults == []
 
