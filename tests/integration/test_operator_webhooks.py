@@ -131,8 +131,10 @@ def test_webhooks_expire_only_on_request(monkeypatch, flags):
         raise SystemExit(f"expires: {webhooks.expires}")
 
     config = ClientConfig(server="http://127.0.0.1:1")
-    monkeypatch.setattr("sextant._shared.kube.client.controller.operator.load_client_config", lambda *_, **__: config)
-    monkeypatch.setattr("sextant._shared.kube.client.controller.operator.logs.configure", lambda: None)
+    monkeypatch.setattr(
+        "sextant._shared.kube.client.controller.command_line.load_client_config", lambda *_, **__: config
+    )
+    monkeypatch.setattr("sextant._shared.kube.client.controller.command_line.logs.configure", lambda: None)
     app = disks()
     monkeypatch.setattr(app, "serving", serving)
     with pytest.raises(SystemExit, match=f"expires: {bool(flags)}"):

@@ -1,12 +1,89 @@
 """The command line of an operator: ``run``, ``crds`` and ``manifests``."""
 
 import argparse
+import asyncio
 import difflib
+import logging
+import platform
+import signal
 import sys
+import threading
+import uuid
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Protocol
+from urllib.parse import urlsplit
+
+from sextant._shared.foundation import logs
+from sextant._shared.foundation.errors import SextantError
+from sextant._shared.foundation.formats import yamlio
+from sextant._shared.foundation.lifecycle import running
+from sextant._shared.foundation.platform import signals
+from sextant._shared.kube.client.controller.deployment import Blueprint
+from sextant._shared.kube.client.controller.health import Health
+from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions
+from sextant._shared.kube.client.endpoint import connect
+from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.leaderelection import LeaseSettings
+from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.wire.http.messages import TransportError
+from sextant._shared.wire.http.proxies import is_loopback
+from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 _COMMANDS = ("run", "crds", "manifests")
+
+
+class Runnable(Protocol):
+    """The part of an ``Operator`` that the command ``run`` uses."""
+
+    name: str
+    namespace: str
+
+    async def run(
+        self, client: RestClient, *, lease: LeaseSettings | None, installs: bool, webhooks: WebhookOptions | None
+    ) -> None: ...
+
+
+def main(operator: Runnable, blueprint: Blueprint, health: Health, arguments: Sequence[str] | None) -> None:
+    """Carry out the command in ``arguments``, or else the one that the process was started with."""
+    options = parse(operator.name, sys.argv[1:] if arguments is None else arguments)
+    if options.command != "run":
+        documents = blueprint.converting_at(blueprint.webhooks.in_cluster(options.namespace))
+        if options.command == "manifests":
+            documents += blueprint.manifests(options.image, options.namespace)
+        sys.stdout.write(yamlio.dump_all(documents))
+        return
+    logs.configure()
+    logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
+    operator.namespace = options.namespace or operator.namespace
+    try:
+        asyncio.run(_run(operator, blueprint, health, options))
+    except KeyboardInterrupt, asyncio.CancelledError:
+        return
+    except (SextantError, TransportError) as error:
+        sys.exit(f"error: {error}")
+
+
+async def _run(operator: Runnable, blueprint: Blueprint, health: Health, options: argparse.Namespace) -> None:
+    paths = [options.kubeconfig] if options.kubeconfig else None
+    config = load_client_config(paths, options.context, allow_exec=True)
+    webhooks = WebhookOptions(
+        options.webhook_host, options.webhook_port, options.webhook_namespace, expires=options.expire_webhooks
+    )
+    if blueprint.webhooks and is_loopback(webhooks.host) and not is_loopback(urlsplit(config.server).hostname or ""):
+        raise SextantError(f"{config.server} cannot reach webhooks at {webhooks.host}: give --webhook-host")
+    client = connect(config, user_agent=operator.name)
+    identity = f"{platform.node()}_{uuid.uuid4()}"
+    lease = LeaseSettings(config.namespace or "default", operator.name, identity) if options.leader_elect else None
+    if threading.current_thread() is threading.main_thread() and (task := asyncio.current_task()):
+        signals.add_handler(signal.SIGTERM, task.cancel)  # releases the lease
+    listener = TCPListener(options.health_host, options.health_port)
+    servers = {"health": HttpServer(health, [listener], clock=client.clock)} if options.health_port else {}
+    try:
+        async with running(servers, clock=client.clock):
+            await operator.run(client, lease=lease, installs=not options.no_install_crds, webhooks=webhooks)
+    finally:
+        await client.close()
 
 
 def _port(text: str) -> int:

@@ -1,15 +1,58 @@
 """The manifests that run an operator in a cluster: its service account, RBAC rules and Deployment."""
 
+import itertools
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.client.controller import health
+from sextant._shared.kube.client.controller.custom import merged_manifests
 from sextant._shared.kube.client.controller.reconciler import Callback, Reconciler
 from sextant._shared.kube.client.controller.webhooks.configuration import PORT, Webhooks
+from sextant._shared.kube.client.controller.webhooks.handlers import conversion_path
 from sextant._shared.kube.client.resources import ResourceType
 
 _RBAC = "rbac.authorization.k8s.io"
 _READ = ("get", "list", "watch")
+
+
+@dataclass(frozen=True, slots=True)
+class Blueprint:
+    """What an operator has registered, as far as its manifests depend on it."""
+
+    name: str
+    watched_namespace: str
+    extra_rules: Sequence[JSONObject]
+    reconcilers: Sequence[Reconciler]
+    daemons: Sequence[Callback]
+    deletions: Sequence[Callback]
+    webhooks: Webhooks
+
+    def definitions(self) -> list[JSONObject]:
+        """Return the CustomResourceDefinitions of the ``@crd`` classes, without conversion webhooks."""
+        callbacks = (*self.reconcilers, *self.daemons, *self.deletions)
+        definitions = [callback.definition for callback in callbacks if callback.kind]
+        definitions += self.webhooks.kinds
+        converted = [
+            known.resource for known in definitions if known.resource.group_resource in self.webhooks.converted
+        ]
+        for source, target in itertools.permutations(converted, 2):
+            if source.group_resource == target.group_resource:
+                conversion_path(self.webhooks.converters, source.kind, source.api_version, target.api_version)
+        return merged_manifests(definitions)
+
+    def converting_at(self, target: JSONObject) -> list[JSONObject]:
+        """Return the CustomResourceDefinitions, whose versions are converted at the clientConfig ``target``."""
+        return [self.webhooks.with_conversion(definition, target) for definition in self.definitions()]
+
+    def manifests(self, image: str, namespace: str) -> list[JSONObject]:
+        """Return the objects that run the operator's ``image`` in ``namespace``."""
+        callbacks = (self.reconcilers, self.daemons, self.deletions)
+        rules = [*rbac_rules(*callbacks), *self.extra_rules]
+        cluster_scoped = rbac_rules(*callbacks, only_cluster_scoped=True)
+        return deployment_manifests(
+            self.name, namespace, image, rules, self.watched_namespace, self.webhooks, cluster_scoped
+        )
 
 
 def rbac_rules(

@@ -10,35 +10,22 @@ Example::
 
 import asyncio
 import inspect
-import itertools
-import logging
-import platform
-import re
-import signal
-import sys
-import threading
-import uuid
 import warnings
 from annotationlib import Format
-from argparse import Namespace
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, overload
-from urllib.parse import urlsplit
 
-from sextant._shared.foundation import logs
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.component import Host
 from sextant._shared.foundation.concurrency.tasks import first_of
 from sextant._shared.foundation.errors import SextantError
-from sextant._shared.foundation.formats import yamlio
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.lifecycle import running
-from sextant._shared.foundation.platform import signals
 from sextant._shared.foundation.registry import Factory
-from sextant._shared.kube.apimachinery.validation import dns1123_subdomain, qualified_name
+from sextant._shared.kube.apimachinery.validation import qualified_name
 from sextant._shared.kube.client.cache.factory import InformerFactory
 from sextant._shared.kube.client.cache.informer import EventHandler
 from sextant._shared.kube.client.controller import blocking, command_line
@@ -47,33 +34,27 @@ from sextant._shared.kube.client.controller.custom import (
     Definition,
     definition_of,
     foreign,
-    merged_manifests,
     resource_type,
 )
 from sextant._shared.kube.client.controller.daemons import Daemons
 from sextant._shared.kube.client.controller.deletions import Deletions
-from sextant._shared.kube.client.controller.deployment import deployment_manifests, rbac_rules
+from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.filters import Criteria, Filter, label_selector, object_filter
 from sextant._shared.kube.client.controller.health import Health
 from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
 from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, Reconciler, reconciler_runner
 from sextant._shared.kube.client.controller.reconciliation import AnyKind, Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import Keys, Result, Runner
+from sextant._shared.kube.client.controller.webhooks import registration
 from sextant._shared.kube.client.controller.webhooks.configuration import Webhooks
-from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, Converter, conversion_path
 from sextant._shared.kube.client.controller.webhooks.local_conversion import local_conversion
 from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions, WebhookServer
 from sextant._shared.kube.client.discovery import Discovery
-from sextant._shared.kube.client.endpoint import connect
 from sextant._shared.kube.client.events import EventRecorder
 from sextant._shared.kube.client.generics import ObjectT
-from sextant._shared.kube.client.kubeconfig import load_client_config
 from sextant._shared.kube.client.leaderelection import Candidacy, LeaderElector, LeaseSettings
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant._shared.kube.client.rest import RestClient
-from sextant._shared.wire.http.messages import TransportError
-from sextant._shared.wire.http.proxies import is_loopback
-from sextant._shared.wire.http.server import HttpServer, TCPListener
 
 type Kind = type[CustomResource[Any, Any]] | ResourceType
 
@@ -129,7 +110,6 @@ class Operator:
         self._shutdown: list[Callable[[Any], Any]] = []
         self._health = Health(lambda: self.runners)
         self._webhooks = Webhooks(name)
-        self._webhook_kinds: list[Definition] = []
         self._informers: InformerFactory | None = None
         self.runners: dict[str, Runner] = {}
         self.daemons: list[Daemons] = []
@@ -419,21 +399,11 @@ class Operator:
         *,
         is_mutating: bool,
     ) -> Callable[[F], F]:
-        known = ("CREATE", "UPDATE") if is_mutating else ("CREATE", "UPDATE", "DELETE")
-        if not operations or not set(operations) <= set(known) or policy not in ("Fail", "Ignore"):
-            raise ValueError(
-                f"operations are of {known}, failure_policy Fail or Ignore: got {operations!r}, {policy!r}"
-            )
-        if problems := dns1123_subdomain(self.name):
-            raise ValueError(f"the operator's name {self.name!r} becomes part of its webhooks' names: {problems[0]}")
-        resource, hooks = resource_type(kind), self._webhooks.hooks
-        self._webhook_kinds += [] if isinstance(kind, ResourceType) else [definition_of(kind)]
+        add = registration.admission(self._webhooks, kind, operations, policy, filters, is_mutating=is_mutating)
 
         def register(function: F) -> F:
             _check_signature(function)
-            words = re.findall("[a-z0-9]+", getattr(function, "__name__", "").lower()[:50])
-            name = "-".join([*words, str(len(hooks))])
-            hooks.append(AdmissionHook(name, resource, function, is_mutating, tuple(operations), policy, *filters))
+            add(function)
             return function
 
         return register
@@ -442,18 +412,7 @@ class Operator:
         self, source: type[CustomResource[Any, Any]], target: type[CustomResource[Any, Any]]
     ) -> Callable[[G], G]:
         """Register a plain ``function(obj)`` that changes a dict of version ``source`` into ``target``, in place."""
-        before, after = definition_of(source).resource, definition_of(target).resource
-        if before.group_resource != after.group_resource or before.version == after.version:
-            raise ValueError(f"{source.__name__} and {target.__name__} must be two versions of one kind")
-        self._webhook_kinds += [definition_of(source), definition_of(target)]
-
-        def register(function: G) -> G:
-            if inspect.iscoroutinefunction(function):
-                raise TypeError(f"{function!r} must be a plain function")
-            self._webhooks.converters.append(Converter(before, after, function))
-            return function
-
-        return register
+        return registration.converter(self._webhooks, source, target)
 
     @overload
     def cached(self, kind: Kind, namespace: str = "") -> list[JSONObject]: ...
@@ -476,26 +435,16 @@ class Operator:
 
     def manifests(self) -> list[JSONObject]:
         """Return the CustomResourceDefinitions of the registered ``@crd`` classes."""
-        callbacks = (*self._registered, *self._daemons, *self._deletions)
-        definitions = [callback.definition for callback in callbacks if callback.kind]
-        definitions += self._webhook_kinds
-        converted = [
-            known.resource for known in definitions if known.resource.group_resource in self._webhooks.converted
-        ]
-        for source, target in itertools.permutations(converted, 2):
-            if source.group_resource == target.group_resource:
-                conversion_path(self._webhooks.converters, source.kind, source.api_version, target.api_version)
-        return merged_manifests(definitions)
+        return self._blueprint().definitions()
 
     def deployment_manifests(self, image: str, namespace: str = "default") -> list[JSONObject]:
         """Return the service account, RBAC rules and Deployment that run the operator's ``image`` in ``namespace``."""
-        callbacks = (self._registered, self._daemons, self._deletions)
-        rules = [*rbac_rules(*callbacks), *self._rules]
-        cluster_scoped = rbac_rules(*callbacks, only_cluster_scoped=True)
-        return deployment_manifests(self.name, namespace, image, rules, self.namespace, self._webhooks, cluster_scoped)
+        return self._blueprint().manifests(image, namespace)
 
-    def _definitions(self, target: JSONObject) -> list[JSONObject]:
-        return [self._webhooks.with_conversion(definition, target) for definition in self.manifests()]
+    def _blueprint(self) -> Blueprint:
+        return Blueprint(
+            self.name, self.namespace, self._rules, self._registered, self._daemons, self._deletions, self._webhooks
+        )
 
     @asynccontextmanager
     async def serving(
@@ -516,7 +465,7 @@ class Operator:
                 if installs and "url" in server.target:
                     await stack.enter_async_context(local_conversion(client, self._webhooks, server.target))
                 if installs:
-                    await install_definitions(client, self._definitions(server.target), self.name)
+                    await install_definitions(client, self._blueprint().converting_at(server.target), self.name)
             elif installs:
                 await self.install(client)
             self._health.is_ready = True
@@ -549,43 +498,7 @@ class Operator:
 
     def main(self, arguments: Sequence[str] | None = None) -> None:
         """Run the operator's command line: ``run`` (the default), ``crds``, ``manifests`` or ``--help``."""
-        options = command_line.parse(self.name, sys.argv[1:] if arguments is None else arguments)
-        if options.command != "run":
-            documents = self._definitions(self._webhooks.in_cluster(options.namespace))
-            if options.command == "manifests":
-                documents += self.deployment_manifests(options.image, options.namespace)
-            sys.stdout.write(yamlio.dump_all(documents))
-            return
-        logs.configure()
-        logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
-        self.namespace = options.namespace or self.namespace
-        try:
-            asyncio.run(self._main(options))
-        except KeyboardInterrupt, asyncio.CancelledError:
-            return
-        except (SextantError, TransportError) as error:
-            sys.exit(f"error: {error}")
-
-    async def _main(self, options: Namespace) -> None:
-        paths = [options.kubeconfig] if options.kubeconfig else None
-        config = load_client_config(paths, options.context, allow_exec=True)
-        webhooks = WebhookOptions(
-            options.webhook_host, options.webhook_port, options.webhook_namespace, expires=options.expire_webhooks
-        )
-        if self._webhooks and is_loopback(webhooks.host) and not is_loopback(urlsplit(config.server).hostname or ""):
-            raise SextantError(f"{config.server} cannot reach webhooks at {webhooks.host}: give --webhook-host")
-        client = connect(config, user_agent=self.name)
-        identity = f"{platform.node()}_{uuid.uuid4()}"
-        lease = LeaseSettings(config.namespace or "default", self.name, identity) if options.leader_elect else None
-        if threading.current_thread() is threading.main_thread() and (task := asyncio.current_task()):
-            signals.add_handler(signal.SIGTERM, task.cancel)  # releases the lease
-        listener = TCPListener(options.health_host, options.health_port)
-        servers = {"health": HttpServer(self._health, [listener], clock=client.clock)} if options.health_port else {}
-        try:
-            async with running(servers, clock=client.clock):
-                await self.run(client, lease=lease, installs=not options.no_install_crds, webhooks=webhooks)
-        finally:
-            await client.close()
+        command_line.main(self, self._blueprint(), self._health, arguments)
 
     async def run(
         self,

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.controller.custom import Definition
 from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, Converter
 from sextant._shared.kube.client.resources import ResourceType
 
@@ -21,6 +22,8 @@ class Webhooks:
     name: str
     hooks: list[AdmissionHook] = field(default_factory=list)
     converters: list[Converter] = field(default_factory=list)
+    kinds: list[Definition] = field(default_factory=list)
+    """The ``@crd`` classes that the hooks and converters name."""
 
     def __bool__(self) -> bool:
         return bool(self.hooks or self.converters)
