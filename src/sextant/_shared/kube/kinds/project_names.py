@@ -10,6 +10,8 @@ ONE_OFF_LABEL = "sextant.dev/one-off"
 """On a pod of ``compose run``: the workload that it is a copy of."""
 EXTERNAL_ANNOTATION = "sextant.dev/external"
 """On a claim, ``true`` or ``false``: whether it is an ``external`` volume, which is never deleted with its project."""
+WRITABLE_FOR_SYNC_ANNOTATION = "sextant.dev/writable-for-sync"
+"""On a workload, if ``true``: ``dev`` makes a read-only root file system writable, so that it can sync files."""
 DISPOSABLE_ANNOTATION = "sextant.dev/disposable"
 """On the claim of an anonymous volume that only ``compose`` has deployed. ``dev`` applies it without, for good.
 
