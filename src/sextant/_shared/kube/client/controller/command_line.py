@@ -21,11 +21,12 @@ from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.platform import signals
 from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.health import Health
-from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions
+from sextant._shared.kube.client.controller.webhooks.server import DRAIN_SECONDS, WebhookOptions
 from sextant._shared.kube.client.endpoint import connect
 from sextant._shared.kube.client.kubeconfig import load_client_config
 from sextant._shared.kube.client.leaderelection import LeaseSettings
 from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.client.shipping import command as shipping
 from sextant._shared.wire.http.messages import TransportError
 from sextant._shared.wire.http.proxies import is_loopback
 from sextant._shared.wire.http.server import HttpServer, TCPListener
@@ -47,12 +48,14 @@ class Runnable(Protocol):
 def main(operator: Runnable, blueprint: Blueprint, health: Health, arguments: Sequence[str] | None) -> None:
     """Carry out the command in ``arguments``, or else the one that the process was started with."""
     options = parse(operator.name, sys.argv[1:] if arguments is None else arguments)
-    if options.command != "run":
-        documents = blueprint.converting_at(blueprint.webhooks.in_cluster(options.namespace))
-        if options.command == "manifests":
-            documents += blueprint.manifests(options.image, options.namespace)
-        sys.stdout.write(yamlio.dump_all(documents))
+    if options.command == "manifests":
+        shipping.write_manifests(options, blueprint.program)
         return
+    if options.command == "crds":
+        sys.stdout.write(yamlio.dump_all(blueprint.converting_at(blueprint.webhooks.in_cluster(options.namespace))))
+        return
+    if not options.webhook_namespace and (options.staged or options.webhook_cert_dir):
+        sys.exit("error: --staged and --webhook-cert-dir are for a deployed operator: give --webhook-namespace")
     logs.configure()
     logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
     operator.namespace = options.namespace or operator.namespace
@@ -68,7 +71,13 @@ async def _run(operator: Runnable, blueprint: Blueprint, health: Health, options
     paths = [options.kubeconfig] if options.kubeconfig else None
     config = load_client_config(paths, options.context, allow_exec=True)
     webhooks = WebhookOptions(
-        options.webhook_host, options.webhook_port, options.webhook_namespace, expires=options.expire_webhooks
+        options.webhook_host,
+        options.webhook_port,
+        options.webhook_namespace,
+        expires=options.expire_webhooks,
+        certificate_directory=options.webhook_cert_dir,
+        revision=options.staged,
+        drain_seconds=DRAIN_SECONDS,
     )
     if blueprint.webhooks and is_loopback(webhooks.host) and not is_loopback(urlsplit(config.server).hostname or ""):
         raise SextantError(f"{config.server} cannot reach webhooks at {webhooks.host}: give --webhook-host")
@@ -108,15 +117,15 @@ def parse(name: str, arguments: Sequence[str]) -> argparse.Namespace:
     run.add_argument("--webhook-host", default="127.0.0.1", help="this machine's address, as the API server reaches it")
     run.add_argument("--webhook-port", type=_port, default=0, help="default: a free one")
     run.add_argument("--webhook-namespace", default="", help="serve behind the Service that 'manifests' puts there")
+    run.add_argument("--webhook-cert-dir", type=Path, help="serve the tls.crt and tls.key of this folder")
+    run.add_argument("--staged", default="", metavar="HASH", help="publish CRDs and webhooks once all pods have it")
     run.add_argument("--expire-webhooks", action="store_true", help="have webhooks skipped a minute after a kill")
     run.add_argument("--health-port", type=_port, default=0, help="serve /healthz, /readyz and /metrics on this port")
     run.add_argument("--health-host", default="127.0.0.1", help="the address for --health-port; default: %(default)s")
     run.add_argument("-v", "--verbose", action="store_true", help="log every reconcile")
     crds = commands.add_parser("crds", help="print the CustomResourceDefinitions")
     crds.add_argument("-n", "--namespace", default="default", help="where the conversion webhook runs")
-    manifests = commands.add_parser("manifests", help="print the definitions, RBAC rules and a Deployment")
-    manifests.add_argument("--image", required=True, help="an image whose entry point is this program")
-    manifests.add_argument("-n", "--namespace", default="default", help="where the operator runs")
+    shipping.add_arguments(commands.add_parser("manifests", help="write what deploys it: YAML or a Helm chart"))
     first = arguments[0] if arguments else ""
     if first in ("-h", "--help") or difflib.get_close_matches(first, _COMMANDS, cutoff=0.7):
         return parser.parse_args(arguments)

@@ -1,19 +1,45 @@
-"""The manifests that run an operator in a cluster: its service account, RBAC rules and Deployment."""
+"""An operator as a program to deploy: its CRDs, rights, arguments and webhook objects.
+
+In a stream, all of them are written out and take effect when they are applied. A chart or a folder leaves the admission
+configurations, and the CRDs that webhooks depend on, to the replicas; see ``staging``.
+"""
 
 import itertools
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.controller import health
 from sextant._shared.kube.client.controller.custom import merged_manifests
 from sextant._shared.kube.client.controller.reconciler import Callback, Reconciler
-from sextant._shared.kube.client.controller.webhooks.configuration import PORT, Webhooks
+from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS, PORT, Webhooks
 from sextant._shared.kube.client.controller.webhooks.handlers import conversion_path
-from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.resources import (
+    CLUSTERROLES,
+    CUSTOMRESOURCEDEFINITIONS,
+    LEASES,
+    PODS,
+    SECRETS,
+    ResourceType,
+)
+from sextant._shared.kube.client.shipping.objects import objects_of
+from sextant._shared.kube.client.shipping.program import (
+    CERTIFICATE_DIRECTORY,
+    NAME_LABEL,
+    Grant,
+    Program,
+    Settings,
+    TLSService,
+)
 
-_RBAC = "rbac.authorization.k8s.io"
 _READ = ("get", "list", "watch")
+_HEALTH_FIELDS: JSONObject = {
+    "ports": [{"name": "health", "containerPort": health.PORT}],
+    "readinessProbe": {"httpGet": {"path": "/readyz", "port": "health"}, "periodSeconds": 2},
+    "livenessProbe": {"httpGet": {"path": "/healthz", "port": "health"}, "timeoutSeconds": 5, "failureThreshold": 6},
+}
+_REVISION = {"name": "POD_REVISION", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['pod-template-hash']"}}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +53,11 @@ class Blueprint:
     daemons: Sequence[Callback]
     deletions: Sequence[Callback]
     webhooks: Webhooks
+
+    @property
+    def staging_role(self) -> str:
+        """The name of the ClusterRole that lets replicas publish the CRDs and webhooks."""
+        return f"{self.name}-staging"
 
     def definitions(self) -> list[JSONObject]:
         """Return the CustomResourceDefinitions of the ``@crd`` classes, without conversion webhooks."""
@@ -47,12 +78,116 @@ class Blueprint:
 
     def manifests(self, image: str, namespace: str) -> list[JSONObject]:
         """Return the objects that run the operator's ``image`` in ``namespace``."""
-        callbacks = (self.reconcilers, self.daemons, self.deletions)
-        rules = [*rbac_rules(*callbacks), *self.extra_rules]
-        cluster_scoped = rbac_rules(*callbacks, only_cluster_scoped=True)
-        return deployment_manifests(
-            self.name, namespace, image, rules, self.watched_namespace, self.webhooks, cluster_scoped
+        settings = Settings(image, namespace)
+        return objects_of(self.program(settings), settings)
+
+    def program(self, settings: Settings) -> Program:
+        """Describe the operator, whose image must have an entry point that calls ``Operator.main``."""
+        service = TLSService(self.webhooks.service, PORT, stop_delay_seconds=0, needs_certificate=bool(self.webhooks))
+        if settings.is_packaged:
+            checked = {hook.resource.group_resource for hook in self.webhooks.hooks} | set(self.webhooks.converted)
+            definitions = [definition for definition in self.definitions() if meta.name(definition) not in checked]
+            configurations = []
+        else:
+            definitions, configurations = self._calling_objects(service, settings)
+        return Program(
+            self.name,
+            self._arguments(settings),
+            container="operator",
+            container_fields=_HEALTH_FIELDS | {"env": [_REVISION] if settings.is_packaged else []},
+            pod_annotations={"prometheus.io/scrape": "true", "prometheus.io/port": str(health.PORT)},
+            grants=self._grants(settings),
+            # After a rollback to a release without webhooks, the Service is in use until its first replica starts.
+            service=service if self.webhooks or settings.is_packaged else None,
+            objects=[*self._secret(settings), *configurations],
+            definitions=definitions,
         )
+
+    def _calling_objects(self, service: TLSService, settings: Settings) -> tuple[list[JSONObject], list[JSONObject]]:
+        """Return all CRDs and the admission configurations, without certificates."""
+        target = self.webhooks.in_cluster(settings.namespace)
+        definitions = self.converting_at(target)
+        configurations = self.webhooks.configurations(target, self.watched_namespace)
+        if annotations := service.ca_injection(settings):
+            converted = [definition for definition in definitions if meta.name(definition) in self.webhooks.converted]
+            for obj in (*converted, *configurations):
+                obj["metadata"] = obj["metadata"] | {"annotations": annotations}
+        return definitions, configurations
+
+    def _secret(self, settings: Settings) -> list[JSONObject]:
+        """Return the empty Secret in which the replicas keep their certificates, if they need one."""
+        if settings.cert_manager or not self.webhooks:
+            return []
+        metadata = {"name": self.webhooks.service, "namespace": settings.namespace, "labels": {NAME_LABEL: self.name}}
+        return [{"apiVersion": "v1", "kind": "Secret", "metadata": metadata}]
+
+    def _arguments(self, settings: Settings) -> list[str]:
+        arguments = ["run", "--leader-elect", "--no-install-crds", "--health-host=0.0.0.0"]
+        arguments.append(f"--health-port={health.PORT}")
+        if self.webhooks:
+            arguments += ["--webhook-host=0.0.0.0", f"--webhook-port={PORT}"]
+        if self.webhooks or settings.is_packaged:
+            arguments.append(f"--webhook-namespace={settings.namespace}")
+        if self.webhooks and settings.cert_manager:
+            arguments.append(f"--webhook-cert-dir={CERTIFICATE_DIRECTORY}")
+        if settings.is_packaged:
+            arguments.append(f"--staged=$({_REVISION['name']})")
+        return arguments
+
+    def _grants(self, settings: Settings) -> list[Grant]:
+        """Return the operator's rights. With a watched namespace, those of its functions hold only there."""
+        callbacks = (self.reconcilers, self.daemons, self.deletions)
+        grants = [Grant(self.name, [*rbac_rules(*callbacks), *self.extra_rules], self.watched_namespace)]
+        if self.watched_namespace and (cluster_scoped := rbac_rules(*callbacks, only_cluster_scoped=True)):
+            grants.append(Grant(self.name, cluster_scoped))
+        leases = _rule(LEASES, "create", "get", "update")
+        grants.append(Grant(f"{self.name}-leader-election", [leases], settings.namespace))
+        if self._secret(settings):
+            secret = _rule(SECRETS, "get", "update", names=[self.webhooks.service])
+            grants.append(Grant(self.webhooks.service, [secret], settings.namespace))
+            if not settings.is_packaged:
+                grants.append(Grant(self.webhooks.service, self._bundle_rules()))
+        return [*grants, *self._staging_grants(settings)] if settings.is_packaged else grants
+
+    def _bundle_rules(self) -> list[JSONObject]:
+        """Return the rules that filling in each ``caBundle`` needs."""
+        rules = [_rule(resource, "get", "update", names=[self.name]) for resource in self._configuration_types()]
+        if self.webhooks.converted:
+            rules.append(_rule(CUSTOMRESOURCEDEFINITIONS, "get", "update", names=self.webhooks.converted))
+        return rules
+
+    def _configuration_types(self) -> list[ResourceType]:
+        configurations = self.webhooks.configurations(self.webhooks.in_cluster(""))
+        return [CONFIGURATIONS[configuration["kind"]] for configuration in configurations]
+
+    def _staging_grants(self, settings: Settings) -> list[Grant]:
+        """Return the rights to publish this release's CRDs and webhooks, and to withdraw another's."""
+        writing = ("create", "patch", "update")
+        cluster = [_rule(CLUSTERROLES, "get", names=[self.staging_role])]
+        for resource in CONFIGURATIONS.values():
+            publishing = writing if resource in self._configuration_types() else ()
+            cluster.append(_rule(resource, "get", "delete", *publishing, names=[self.name]))
+        definitions = self.definitions()
+        if definitions:
+            cluster.append(_rule(CUSTOMRESOURCEDEFINITIONS, "get", *writing, names=list(map(meta.name, definitions))))
+        watched: list[JSONObject] = []
+        for spec in (definition["spec"] for definition in definitions):
+            rule = {
+                "apiGroups": [spec["group"]],
+                "resources": [spec["names"]["plural"]],
+                "verbs": ["get", "list", "patch"],
+            }
+            (watched if self.watched_namespace and spec["scope"] == "Namespaced" else cluster).append(rule)
+        return [
+            Grant(self.staging_role, cluster),
+            Grant(self.staging_role, [_rule(PODS, "list")], settings.namespace),
+            *([Grant(f"{self.staging_role}-objects", watched, self.watched_namespace)] if watched else ()),
+        ]
+
+
+def _rule(resource: ResourceType, *verbs: str, names: Sequence[str] = ()) -> JSONObject:
+    rule = {"apiGroups": [resource.group], "resources": [resource.plural], "verbs": sorted(verbs)}
+    return rule | {"resourceNames": list(names)} if names else rule
 
 
 def rbac_rules(
@@ -89,70 +224,4 @@ def rbac_rules(
     return [
         {"apiGroups": [group], "resources": [name], "verbs": sorted(allowed)}
         for (group, name), allowed in sorted(verbs.items())
-    ]
-
-
-def deployment_manifests(
-    name: str,
-    namespace: str,
-    image: str,
-    rules: Sequence[JSONObject],
-    watched_namespace: str = "",
-    webhooks: Webhooks | None = None,
-    cluster_scoped_rules: Sequence[JSONObject] = (),
-) -> list[JSONObject]:
-    """Return the manifests that deploy an operator with leader election.
-
-    The entry point of ``image`` must call ``Operator.main``. With a ``watched_namespace``, ``rules`` hold only there,
-    and ``cluster_scoped_rules`` are granted by a ClusterRole.
-    """
-    labels = {"app.kubernetes.io/name": name}
-    metadata = {"name": name, "namespace": namespace, "labels": labels}
-    account = {"kind": "ServiceAccount", "name": name, "namespace": namespace}
-    leases = {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "get", "update"]}
-    container: JSONObject = {
-        "name": "operator",
-        "image": image,
-        "args": ["run", "--leader-elect", "--no-install-crds", "--health-host=0.0.0.0", f"--health-port={health.PORT}"],
-        "ports": [{"name": "health", "containerPort": health.PORT}],
-        "readinessProbe": {"httpGet": {"path": "/readyz", "port": "health"}, "periodSeconds": 2},
-        "livenessProbe": {
-            "httpGet": {"path": "/healthz", "port": "health"},
-            "timeoutSeconds": 5,
-            "failureThreshold": 6,
-        },
-        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
-    }
-    pod = {
-        "serviceAccountName": name,
-        "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
-        "containers": [container],
-    }
-    scraping = {"prometheus.io/scrape": "true", "prometheus.io/port": str(health.PORT)}
-    template = {"metadata": {"labels": labels, "annotations": scraping}, "spec": pod}
-    spec = {"selector": {"matchLabels": labels}, "template": template}
-    serving = []
-    if webhooks:
-        container["args"] += ["--webhook-host=0.0.0.0", f"--webhook-port={PORT}", f"--webhook-namespace={namespace}"]
-        cluster_rules, own_rules = webhooks.rbac_rules()
-        serving += _bound_role(f"{name}-webhook", "", cluster_rules, account)
-        serving += _bound_role(f"{name}-webhook", namespace, own_rules, account)
-        serving += webhooks.manifests(namespace, watched_namespace)
-    return [
-        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata},
-        *_bound_role(name, watched_namespace, rules, account),
-        *(_bound_role(name, "", cluster_scoped_rules, account) if watched_namespace and cluster_scoped_rules else ()),
-        *_bound_role(f"{name}-leader-election", namespace, [leases], account),
-        *serving,
-        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec},
-    ]
-
-
-def _bound_role(name: str, namespace: str, rules: Sequence[JSONObject], account: JSONObject) -> list[JSONObject]:
-    kind = "Role" if namespace else "ClusterRole"
-    head = {"apiVersion": f"{_RBAC}/v1", "metadata": {"name": name, **({"namespace": namespace} if namespace else {})}}
-    reference = {"apiGroup": _RBAC, "kind": kind, "name": name}
-    return [
-        {**head, "kind": kind, "rules": list(rules)},
-        {**head, "kind": f"{kind}Binding", "roleRef": reference, "subjects": [account]},
     ]

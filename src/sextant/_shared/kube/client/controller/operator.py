@@ -45,6 +45,7 @@ from sextant._shared.kube.client.controller.predicates import Predicate, resourc
 from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, Reconciler, reconciler_runner
 from sextant._shared.kube.client.controller.reconciliation import AnyKind, Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import Keys, Result, Runner
+from sextant._shared.kube.client.controller.staging import Staging
 from sextant._shared.kube.client.controller.webhooks import registration
 from sextant._shared.kube.client.controller.webhooks.configuration import Webhooks
 from sextant._shared.kube.client.controller.webhooks.local_conversion import local_conversion
@@ -449,18 +450,19 @@ class Operator:
     @asynccontextmanager
     async def serving(
         self, client: RestClient, *, installs: bool = True, webhooks: WebhookOptions | None = None
-    ) -> AsyncIterator[None]:
+    ) -> AsyncIterator[Staging | None]:
         """Run the startup hooks, serve the webhooks during the block, and then run the shutdown hooks.
 
-        With ``installs``, the operator's CRDs are applied before the block.
+        With ``installs``, the operator's CRDs are applied before the block. A chart's replica gets its ``Staging``.
         """
+        webhooks = webhooks or WebhookOptions()
         async with AsyncExitStack() as stack:
             for hook in self._startup:
                 await blocking.call(hook, client)
             for hook in self._shutdown:
                 stack.push_async_callback(blocking.call, hook, client)
+            server = WebhookServer(self._webhooks, client, webhooks, self.namespace)
             if self._webhooks:
-                server = WebhookServer(self._webhooks, client, webhooks or WebhookOptions(), self.namespace)
                 await stack.enter_async_context(running({"webhooks": server}, clock=client.clock))
                 if installs and "url" in server.target:
                     await stack.enter_async_context(local_conversion(client, self._webhooks, server.target))
@@ -468,9 +470,12 @@ class Operator:
                     await install_definitions(client, self._blueprint().converting_at(server.target), self.name)
             elif installs:
                 await self.install(client)
+            staging = Staging(self._blueprint(), client, webhooks, server) if webhooks.revision else None
+            if staging:
+                await stack.enter_async_context(running({"staging": staging}, clock=client.clock))
             self._health.is_ready = True
             stack.callback(setattr, self._health, "is_ready", False)
-            yield
+            yield staging
 
     @property
     def factory(self) -> Factory[Any, Any]:
@@ -512,7 +517,9 @@ class Operator:
 
         With a ``lease``, it reconciles only while it is the elected leader.
         """
-        async with self.serving(client, installs=installs, webhooks=webhooks):
+        async with self.serving(client, installs=installs, webhooks=webhooks) as staging:
+            if staging:
+                await staging.is_defined.wait()
             if lease is None:
                 await self._run_installed(client)
                 return

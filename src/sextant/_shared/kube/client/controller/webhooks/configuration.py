@@ -6,13 +6,13 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.client.controller.custom import Definition
 from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, Converter
 from sextant._shared.kube.client.resources import ResourceType
+from sextant._shared.kube.client.shipping.program import NAME_LABEL
 
 PORT = 9443
 CONFIGURATIONS = {
     kind: ResourceType("admissionregistration.k8s.io", "v1", f"{kind.lower()}s", kind, namespaced=False)
     for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
 }
-_LABEL = "app.kubernetes.io/name"
 
 
 @dataclass(slots=True)
@@ -37,6 +37,12 @@ class Webhooks:
     def converted(self) -> list[str]:
         """The names of the definitions that have converters."""
         return sorted({converter.source.group_resource for converter in self.converters})
+
+    def reads(self, sending: JSONObject, own: JSONObject) -> bool:
+        """Whether a function with the admission rule ``own`` can be given the objects that ``sending`` selects."""
+        converted = {(step.source.group, step.source.plural, step.source.version) for step in self.converters}
+        sent = (sending["apiGroups"][0], sending["resources"][0], sending["apiVersions"][0])
+        return sending["apiVersions"] == own["apiVersions"] or sent in converted
 
     def in_cluster(self, namespace: str) -> JSONObject:
         """Return the clientConfig, without a path, of the operator deployed in ``namespace``."""
@@ -64,11 +70,11 @@ class Webhooks:
         resource = hook.resource
         rule = {"apiGroups": [resource.group], "apiVersions": [resource.version], "resources": [resource.plural]}
         webhook: JSONObject = {
-            "name": f"{hook.name}.{self.name}.sextant.dev",
+            "name": f"{hook.name}.{resource.kind.lower()}.{self.name}.sextant.dev",
             "admissionReviewVersions": ["v1"],
             "sideEffects": "None",
             "failurePolicy": hook.failure_policy,
-            "clientConfig": _at(target, f"/admit/{hook.name}"),
+            "clientConfig": _at(target, hook.path),
             "rules": [{**rule, "operations": list(hook.operations)}],
         }
         if hook.object_selector:
@@ -87,27 +93,7 @@ class Webhooks:
     def _is_own(self, variable: str) -> str:
         """Return the CEL test of whether the object in ``variable`` has the operator's label."""
         labels = f"{variable}.metadata.labels"
-        return f"has({labels}) && '{_LABEL}' in {labels} && {labels}['{_LABEL}'] == '{self.name}'"
-
-    def manifests(self, namespace: str, watched_namespace: str) -> list[JSONObject]:
-        """Return the Service, the empty Secret and the admission configurations. The operator adds the certificates."""
-        labels = {_LABEL: self.name}
-        head = {"apiVersion": "v1", "metadata": {"name": self.service, "namespace": namespace, "labels": labels}}
-        spec = {"selector": labels, "ports": [{"name": "https", "port": 443, "targetPort": PORT}]}
-        configurations = self.configurations(self.in_cluster(namespace), watched_namespace)
-        return [{**head, "kind": "Service", "spec": spec}, {**head, "kind": "Secret"}, *configurations]
-
-    def rbac_rules(self) -> tuple[list[JSONObject], list[JSONObject]]:
-        """Return the cluster-wide and the namespaced rules that maintaining the certificates needs."""
-
-        def rule(group: str, plurals: list[str], names: list[str]) -> JSONObject:
-            return {"apiGroups": [group], "resources": plurals, "resourceNames": names, "verbs": ["get", "update"]}
-
-        plurals = [resource.plural for resource in CONFIGURATIONS.values()]
-        cluster = [rule("admissionregistration.k8s.io", plurals, [self.name])] if self.hooks else []
-        if self.converters:
-            cluster.append(rule("apiextensions.k8s.io", ["customresourcedefinitions"], self.converted))
-        return cluster, [rule("", ["secrets"], [self.service])]
+        return f"has({labels}) && '{NAME_LABEL}' in {labels} && {labels}['{NAME_LABEL}'] == '{self.name}'"
 
 
 def _at(target: JSONObject, path: str) -> JSONObject:

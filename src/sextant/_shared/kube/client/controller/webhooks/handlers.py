@@ -2,7 +2,7 @@
 
 import base64
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
@@ -34,7 +34,7 @@ class AdmissionRequest:
 
 @dataclass(frozen=True, slots=True)
 class AdmissionHook:
-    """A validating or mutating function for one kind. ``name`` is unique within its operator."""
+    """A validating or mutating function for one kind. ``path`` is unique within its operator."""
 
     name: str
     resource: ResourceType
@@ -46,9 +46,25 @@ class AdmissionHook:
     object_selector: JSONObject
     """The part of ``matches`` that the API server evaluates, so that other objects do not depend on the webhook."""
 
-    async def review(self, asked: JSONObject, client: RestClient) -> JSONObject:
-        """Return the response to an AdmissionReview's request. Errors other than DeniedError propagate."""
-        if not any(self.matches(asked[state]) for state in ("object", "oldObject") if asked.get(state)):
+    @property
+    def path(self) -> str:
+        """The URL path, which stays the same when other functions or versions of the kind come and go."""
+        return f"/{'mutate' if self.is_mutating else 'validate'}/{self.resource.kind.lower()}/{self.name}"
+
+    async def review(self, asked: JSONObject, client: RestClient, converters: Sequence[Converter] = ()) -> JSONObject:
+        """Return the response to an AdmissionReview's request. Errors other than DeniedError propagate.
+
+        During a rollout, the request may be in the version that another release's function takes.
+        """
+        own_version = self.resource.api_version
+        sent_version = (asked.get("object") or asked["oldObject"]).get("apiVersion", own_version)
+
+        def in_version(obj: JSONObject, version: str) -> JSONObject:
+            return obj if sent_version == own_version else _converted(converters, deepcopy(obj), version)
+
+        states = [state for state in ("object", "oldObject") if asked.get(state)]
+        asked = asked | {state: in_version(asked[state], own_version) for state in states}
+        if not any(self.matches(asked[state]) for state in states):
             return {"allowed": True}
         user, before = asked.get("userInfo") or {}, asked.get("object") or asked["oldObject"]
         request = AdmissionRequest(
@@ -68,7 +84,9 @@ class AdmissionHook:
         if result is not None:
             raise TypeError(f"{self.name} returned {result!r:.40}: raise DeniedError, or change the object in place")
         response: JSONObject = {"allowed": True, "warnings": request.warnings}
-        if self.is_mutating and (patch := list(json_patch(before, obj))):
+        if self.is_mutating and (
+            patch := list(json_patch(in_version(before, sent_version), in_version(obj, sent_version)))
+        ):
             response |= {"patchType": "JSONPatch", "patch": base64.b64encode(orjson.dumps(patch)).decode()}
         return response
 
@@ -94,7 +112,7 @@ class Converter:
     function: Callable[[JSONObject], object]
 
 
-def conversion_path(converters: list[Converter], kind: str, source: str, target: str) -> list[Converter]:
+def conversion_path(converters: Sequence[Converter], kind: str, source: str, target: str) -> list[Converter]:
     """Return the shortest chain of converters between two apiVersions of a kind.
 
     Raises:
@@ -114,11 +132,16 @@ def conversion_path(converters: list[Converter], kind: str, source: str, target:
     return paths[target]
 
 
-def convert(converters: list[Converter], asked: JSONObject) -> JSONObject:
+def convert(converters: Sequence[Converter], asked: JSONObject) -> JSONObject:
     """Return the response to a ConversionReview's request."""
-    for obj in asked["objects"]:
-        for step in conversion_path(converters, obj["kind"], obj["apiVersion"], asked["desiredAPIVersion"]):
-            if step.function(obj) is not None:
-                raise TypeError(f"{step.function!r} must change the object in place, and return None")
-            obj["apiVersion"] = step.target.api_version
-    return {"result": {"status": "Success"}, "convertedObjects": asked["objects"]}
+    objects = [_converted(converters, obj, asked["desiredAPIVersion"]) for obj in asked["objects"]]
+    return {"result": {"status": "Success"}, "convertedObjects": objects}
+
+
+def _converted(converters: Sequence[Converter], obj: JSONObject, api_version: str) -> JSONObject:
+    """Change an object into another version in place, and return it."""
+    for step in conversion_path(converters, obj["kind"], obj["apiVersion"], api_version):
+        if step.function(obj) is not None:
+            raise TypeError(f"{step.function!r} must change the object in place, and return None")
+        obj["apiVersion"] = step.target.api_version
+    return obj

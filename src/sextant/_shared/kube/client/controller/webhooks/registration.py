@@ -1,6 +1,7 @@
 """Checks the functions that an operator registers as webhooks, and gives them their names."""
 
 import inspect
+import itertools
 import re
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -34,11 +35,19 @@ def admission(
         webhooks.kinds.append(definition_of(kind))
 
     def add(function: Callable[[Any, Any], Any]) -> None:
-        words = re.findall("[a-z0-9]+", getattr(function, "__name__", "").lower()[:50])
-        name = "-".join([*words, str(len(webhooks.hooks))])
+        rivals = (hook for hook in webhooks.hooks if hook.is_mutating == is_mutating)
+        name = _name(function, {hook.name for hook in rivals if hook.resource.kind.lower() == resource.kind.lower()})
         webhooks.hooks.append(AdmissionHook(name, resource, function, is_mutating, tuple(operations), policy, *filters))
 
     return add
+
+
+def _name(function: Callable[..., Any], taken: set[str]) -> str:
+    """Return the function's name as a DNS label. Only a namesake, such as a second lambda, gets a number."""
+    words = re.findall("[a-z0-9]+", getattr(function, "__name__", "").lower()[:50])
+    name = "-".join(words) or "function"
+    numbered = (f"{name}-{number}" for number in itertools.count(2))
+    return next(candidate for candidate in itertools.chain([name], numbered) if candidate not in taken)
 
 
 def converter[G: Callable[[Any], None]](

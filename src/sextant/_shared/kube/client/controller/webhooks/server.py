@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import msgspec
 import orjson
@@ -14,15 +13,18 @@ import orjson
 from sextant._shared.foundation.component import Host
 from sextant._shared.foundation.concurrency.periodic import every
 from sextant._shared.foundation.files.atomic import write_if_changed
+from sextant._shared.foundation.files.scratch import scratch_directory
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import rfc3339
 from sextant._shared.kube.apimachinery.status import StatusError, suppress_status
 from sextant._shared.kube.client.controller.webhooks import certificates
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS, Webhooks
 from sextant._shared.kube.client.controller.webhooks.handlers import convert
+from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
 from sextant._shared.kube.client.response_status import is_conflict
 from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.client.retries import retrying
 from sextant._shared.kube.kinds.webhook_expiry import EXPIRES_AT, LIFETIME_SECONDS
 from sextant._shared.wire.http.host_guard import DEFAULT_GUARD
 from sextant._shared.wire.http.messages import Request, Response
@@ -33,6 +35,8 @@ from sextant._shared.wire.tolerance import redirecting_unclean_paths
 from sextant._shared.wire.urls import join_host_port
 
 SYNC_SECONDS = 10.0
+DRAIN_SECONDS = 5.0
+_START_SECONDS = 50.0
 _MAX_REVIEW_BYTES = 64 << 20  # a conversion carries a whole list
 logger = logging.getLogger("sextant.operator")
 
@@ -50,6 +54,12 @@ class WebhookOptions:
     namespace: str = ""
     expires: bool = False
     """Whether what it registers itself stops refusing requests a minute after the process is killed."""
+    certificate_directory: Path | None = None
+    """A folder in which another program keeps ``tls.crt``, ``tls.key`` and ``ca.crt``."""
+    revision: str = ""
+    """The pod's ``pod-template-hash``, if the replicas publish the CRDs and webhooks; see ``staging``."""
+    drain_seconds: float = 0.0
+    """How long it goes on answering when it is stopped, since proxies learn only later that a pod is deleted."""
 
 
 class _Review(msgspec.Struct, rename="camel"):
@@ -66,24 +76,32 @@ class WebhookServer:
         self._watched_namespace = watched_namespace
         self._closing = AsyncExitStack()
         self._file = Path()
+        self._is_draining = False
         self.target: JSONObject = {}
+        self.successors: dict[str, str] = {}
+        """For the paths of another release's webhooks, those of the renamed functions that answer them."""
 
     async def start(self, host: Host) -> None:
         options = self._options
-        self._file = Path(self._closing.enter_context(TemporaryDirectory(prefix="webhook-"))) / "tls.pem"
-        if options.namespace:
-            trusted = await self.sync_certificates()
+        if directory := options.certificate_directory:
+            tls = ServerTLS(str(directory / "tls.crt"), str(directory / "tls.key"))
         else:
-            trusted, key = certificates.issue(options.host, host.clock.now(), 10 * certificates.VALID)
-            write_if_changed(self._file, trusted + key)
-        listener = TCPListener(options.host, options.port, ServerTLS(str(self._file), str(self._file)))
+            self._file = Path(self._closing.enter_context(scratch_directory("webhook-"))) / "tls.pem"
+            tls = ServerTLS(str(self._file), str(self._file))
+        if options.namespace:
+            self.target = self._webhooks.in_cluster(options.namespace)
+            await retrying("preparing the webhook certificates", self.sync_certificates, host.clock, _START_SECONDS)
+        else:
+            certificate, key = certificates.issue(options.host, host.clock.now(), 10 * certificates.VALID)
+            write_if_changed(self._file, certificate + key)
+            self.target = {"caBundle": base64.b64encode(certificate).decode()}
+        listener = TCPListener(options.host, options.port, tls)
         host_guard = None if options.namespace else DEFAULT_GUARD  # behind a Service, the Host is its name
         server = HttpServer(redirecting_unclean_paths(self._handle), [listener], clock=host.clock, guard=host_guard)
         await server.start(host)
         self._closing.push_async_callback(server.stop)
-        self.target = {"caBundle": base64.b64encode(trusted).decode()}
         if options.namespace:
-            self.target |= self._webhooks.in_cluster(options.namespace)
+            self._closing.push_async_callback(self._drain)
             host.spawn(self._follow(), name="certificates")
             return
         self.target["url"] = f"https://{join_host_port(options.host, server.addresses[0][1])}"
@@ -97,6 +115,11 @@ class WebhookServer:
 
     async def stop(self) -> None:
         await self._closing.aclose()
+
+    async def _drain(self) -> None:
+        """Go on answering, and close each connection after its answer, so that none is in use when the server stops."""
+        self._is_draining = True
+        await self._client.clock.sleep(self._options.drain_seconds)
 
     async def _unregister(self, configuration: JSONObject) -> None:
         with suppress_status(404):
@@ -116,18 +139,25 @@ class WebhookServer:
             with attempt:
                 await self.sync_certificates()
 
-    async def sync_certificates(self) -> bytes:
-        """Rotate the shared certificates if due, publish their bundle, serve the current one, and return the bundle."""
+    async def sync_certificates(self) -> None:
+        """Rotate the shared certificates if due, publish their bundle, and serve the current one.
+
+        Of a certificate directory only the authority is published, and only if the replicas write the configurations.
+        """
+        if directory := self._options.certificate_directory:
+            if self._options.revision:
+                await self._publish((directory / "ca.crt").read_bytes())
+            return
         while True:
             try:
                 data = await self._shared_certificates()
-                await self._publish(base64.b64encode(certificates.bundle(data)).decode())
+                await self._publish(certificates.bundle(data))
             except StatusError as error:
                 if not is_conflict(error):  # another replica was quicker
                     raise
             else:
                 write_if_changed(self._file, data["tls.crt"] + data["tls.key"])
-                return certificates.bundle(data)
+                return
 
     async def _shared_certificates(self) -> dict[str, bytes]:
         name, namespace = self._webhooks.service, self._options.namespace
@@ -139,12 +169,14 @@ class WebhookServer:
             await self._client.update(SECRETS, {**secret, "data": data})
         return wanted
 
-    async def _publish(self, bundle: str) -> None:
+    async def _publish(self, trusted: bytes) -> None:
+        bundle = self.target["caBundle"] = base64.b64encode(trusted).decode()
         configurations = self._webhooks.configurations(self._webhooks.in_cluster(self._options.namespace))
         holders = [(CONFIGURATIONS[found["kind"]], found["metadata"]["name"]) for found in configurations]
         for resource, name in (*holders, *((CUSTOMRESOURCEDEFINITIONS, name) for name in self._webhooks.converted)):
-            obj = await self._client.get(resource, name)
-            webhooks = [obj["spec"]["conversion"]["webhook"]] if "spec" in obj else obj.get("webhooks") or []
+            obj = await find(self._client, resource, name) or {}  # it may be published later
+            conversion = obj.get("spec", {}).get("conversion", {}).get("webhook")
+            webhooks = [conversion] if conversion else obj.get("webhooks") or []
             outdated = [webhook for webhook in webhooks if webhook["clientConfig"].get("caBundle") != bundle]
             for webhook in outdated:
                 webhook["clientConfig"]["caBundle"] = bundle
@@ -152,7 +184,8 @@ class WebhookServer:
                 await self._client.update(resource, obj)
 
     async def _handle(self, request: Request) -> Response:
-        hook = next((hook for hook in self._webhooks.hooks if request.path == f"/admit/{hook.name}"), None)
+        path = self.successors.get(request.path, request.path)
+        hook = next((hook for hook in self._webhooks.hooks if hook.path == path), None)
         if request.method != "POST" or (hook is None and request.path != "/convert"):
             return not_found()
         try:
@@ -160,8 +193,9 @@ class WebhookServer:
         except (msgspec.DecodeError, RecursionError) as error:
             return text_page(400, f"not a review: {error}")
         asked = review.request
+        converters = self._webhooks.converters
         try:
-            response = await hook.review(asked, self._client) if hook else convert(self._webhooks.converters, asked)
+            response = await hook.review(asked, self._client, converters) if hook else convert(converters, asked)
         except Exception as error:  # the API server applies the failure policy
             logger.exception("webhook %s failed: %r", request.path, error)  # noqa: TRY401 - a test's report has no trace
             return text_page(500, f"{type(error).__name__}: {error}")
@@ -170,4 +204,5 @@ class WebhookServer:
             "kind": review.kind,
             "response": {"uid": asked.get("uid"), **response},
         }
-        return Response(200, [("content-type", "application/json")], orjson.dumps(answer))
+        closing = [("connection", "close")] if self._is_draining else []
+        return Response(200, [("content-type", "application/json"), *closing], orjson.dumps(answer))
