@@ -154,7 +154,8 @@ def test_what_gets_no_successor_is_deleted_only_with_consent(compose, consent):
     compose.define(top=top, web=web)
     before = compose("ps -q web").lines
     for line in ("--yes up -d", "create", "scale web=2", "watch"):
-        assert "replace these: deployment/old, secret/token, migration\n" in compose(line, code=1, stdin="y\n").err
+        assert "replace these: deployment/old, migration, secret/token\n" in compose(line, code=1, stdin="y\n").err
+    assert "replace these: secret/token\n" in compose("up -d", "COMPOSE_REMOVE_ORPHANS=1", code=1).err
     assert compose.at_terminal("up -d", b"n\n")[0] == 1
     assert (compose("ps -q web").lines, len(objects(compose, "deployments,secrets"))) == (before, 4)
     if consent == "flag":

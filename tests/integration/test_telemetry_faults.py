@@ -16,7 +16,7 @@ from sextant._tools.testkit.collector import collector
 from sextant._tools.testkit.http_stub import answering
 from sextant._tools.testkit.ports import free_port
 from sextant._tools.testkit.telemetry import Sink, spans
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, payload
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, payload
 from tests.support.collectors import PROTOBUF, eventually, post
 from tests.support.telemetry import all_items, receiving
 
@@ -140,4 +140,4 @@ async def test_an_identity_encoding_and_a_number_too_large_to_convert_are_accept
 def test_a_route_for_another_signal_is_refused_instead_of_failing_each_request():
     config = "table: [{condition: 'log.body == 1', pipelines: [traces]}]"
     with pytest.raises(ValueError, match="cannot take traces"):
-        connector("routing", config, Signal.TRACES, Signal.TRACES, SinkOutlets("traces"))
+        connector("routing", config, Signal.TRACES, Signal.TRACES, PipelineSinks("traces"))

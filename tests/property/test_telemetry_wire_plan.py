@@ -29,7 +29,7 @@ from sextant._systems.collector.wireplan.nodes import Memo
 from sextant._systems.collector.wireplan.steps import run_steps
 from sextant._systems.collector.wireplan.views import PayloadView
 from sextant._tools.testkit.telemetry import Sink, counted, settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, configured, items, payload, processor
+from sextant._tools.testkit.telemetry_data import PipelineSinks, configured, items, payload, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import INTEGERS, KEYS, Requests, canonical, damaged, random_processor
 
@@ -282,7 +282,7 @@ async def test_span_metrics_are_counted_alike():
                 span.name, span.kind, span.status.code = rng.choice(KEYS[:2]), 2, rng.choice([0, 0, 2])
         found = []
         for needs in (Level.COUNT, Level.FULL):
-            sink = SinkOutlets()
+            sink = PipelineSinks()
             stage = SpanMetrics(config, settings_for("span_metrics", clock=VirtualClock()), sink, Random(1))
             stage.needs = needs
             for round_ in range(8):

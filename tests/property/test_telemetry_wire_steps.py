@@ -11,7 +11,7 @@ from sextant._systems.collector.pdata import engine
 from sextant._systems.collector.pdata.otlp_json import to_json
 from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
 from sextant._tools.testkit.telemetry import Sink, settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, processor
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import KEYS, Requests, canonical
 
@@ -31,7 +31,7 @@ def count(rng, signal):
         name: {"conditions": rng.sample(CONDITIONS, n), "attributes": attributes[n:]} for n, name in enumerate("xy")
     }
     config = dict.fromkeys(("spans", "spanevents", "logs", "datapoints"), metrics)
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     return connector("count", json.dumps(config), signal, Signal.METRICS, sink, settings()), [sink]
 
 
@@ -48,7 +48,7 @@ def routing(rng, signal):
         for condition in CONDITIONS
     ]
     config = {"table": table, "default_pipelines": names[:1]}
-    sink = SinkOutlets(*names)
+    sink = PipelineSinks(*names)
     return connector("routing", json.dumps(config), signal, signal, sink, settings()), sink.sinks.values()
 
 

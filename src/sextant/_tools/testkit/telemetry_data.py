@@ -137,7 +137,7 @@ def processor(
     return stage
 
 
-class SinkOutlets(Sink):
+class PipelineSinks(Sink):
     """A connector's downstream pipelines, with one sink each. Payloads sent to all of them are also recorded here."""
 
     def __init__(self, *pipelines: str) -> None:
@@ -170,7 +170,7 @@ def connector(
     config: str,
     source: Signal,
     target: Signal,
-    next_: SinkOutlets,
+    next_: PipelineSinks,
     settings: Settings | None = None,
 ) -> Stage:
     """Build the built-in connector ``type_`` from its YAML ``config``.

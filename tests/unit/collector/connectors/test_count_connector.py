@@ -8,11 +8,11 @@ from sextant._shared.foundation.clock import VirtualClock
 from sextant._systems.collector.component import PermanentError, Signal
 from sextant._systems.collector.confmap.decoding import InvalidError
 from sextant._tools.testkit.telemetry import settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, items, payload, resources
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, items, payload, resources
 
 
 async def counted(config: str, signal: Signal, *given: dict[str, Any], **resource: str) -> list[dict[str, Any]]:
-    next_ = SinkOutlets()
+    next_ = PipelineSinks()
     stage = connector("count", config, signal, Signal.METRICS, next_, settings_for("count", clock=VirtualClock(7.0)))
     await stage.consume(payload(signal, given, resource))
     assert all(resources(one) == [resource] for one in next_.payloads)

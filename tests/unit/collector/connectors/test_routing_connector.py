@@ -7,13 +7,13 @@ import pytest
 from sextant._systems.collector.component import Payload, PermanentError, RefusedError, Signal
 from sextant._systems.collector.confmap.decoding import InvalidError
 from sextant._systems.collector.pdata.payload import Client
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, items, payload, resources
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, items, payload, resources
 
 PIPELINES = ("a", "b", "c", "other")
 
 
 async def routed(config: str, given: Payload) -> dict[str, list[Any]]:
-    next_ = SinkOutlets(*PIPELINES)
+    next_ = PipelineSinks(*PIPELINES)
     await connector("routing", config, given.signal, given.signal, next_).consume(given)
     return {
         name: [item for one in sink.payloads for item in items(one)]
@@ -85,7 +85,7 @@ async def test_data_points_leave_their_metric() -> None:
 
 
 async def test_resource_and_scope_stay_around_what_is_taken() -> None:
-    next_ = SinkOutlets(*PIPELINES)
+    next_ = PipelineSinks(*PIPELINES)
     config = "table: [{condition: 'span.name == \"x\"', pipelines: [a]}]"
     given = payload(Signal.TRACES, [{"name": "x"}, {"name": "y"}], {"r": 1}, {"name": "library"})
     await connector("routing", config, Signal.TRACES, Signal.TRACES, next_).consume(given)
@@ -104,7 +104,7 @@ async def test_errors() -> None:
 
 
 async def test_a_refusal_is_told_after_the_others_got_theirs() -> None:
-    next_ = SinkOutlets(*PIPELINES)
+    next_ = PipelineSinks(*PIPELINES)
     next_.sinks["a"].error = RefusedError("full")
     stage = connector("routing", TABLE, Signal.LOGS, Signal.LOGS, next_)
     given = logs("x", env="prod")

@@ -10,7 +10,7 @@ from sextant._systems.collector.component import Signal
 from sextant._systems.collector.confmap.decoding import InvalidError
 from sextant._systems.collector.meter import Instruments
 from sextant._tools.testkit.telemetry import counted, settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, items, payload
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, items, payload
 
 CLIENT, SERVER, PRODUCER, CONSUMER = 3, 2, 4, 5
 TRACE = "ab" * 16
@@ -25,7 +25,7 @@ async def graph(
     config: str, *given: tuple[str, dict[str, Any]], instruments: Instruments | None = None
 ) -> dict[str, Any]:
     """Return the metrics after a minute."""
-    next_, clock = SinkOutlets(), VirtualClock()
+    next_, clock = PipelineSinks(), VirtualClock()
     settings = settings_for("service_graph", clock=clock, instruments=instruments)
     stage = connector("service_graph", config, Signal.TRACES, Signal.METRICS, next_, settings)
     async with StandaloneHost("test", clock) as host:

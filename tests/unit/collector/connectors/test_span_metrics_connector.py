@@ -12,7 +12,7 @@ from sextant._systems.collector.confmap.decoding import InvalidError
 from sextant._systems.collector.connectors.histograms import ExponentialHistogram
 from sextant._systems.collector.connectors.span_metrics.dimensions import glob
 from sextant._tools.testkit.telemetry import settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, items, payload
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, items, payload
 
 MS = 1_000_000
 TRACE = "ab" * 16
@@ -27,7 +27,7 @@ async def flushed(
     config: str, *batches: list[dict[str, Any]], service: str = "shop"
 ) -> list[dict[str, dict[str, Any]]]:
     """Return the metrics by name of every interval; a batch comes in each."""
-    next_, clock = SinkOutlets(), VirtualClock()
+    next_, clock = PipelineSinks(), VirtualClock()
     settings = settings_for("span_metrics", clock=clock)
     stage = connector("span_metrics", config, Signal.TRACES, Signal.METRICS, next_, settings)
     async with StandaloneHost("test", clock) as host:
@@ -158,7 +158,7 @@ async def test_mistakes(config: str, problem: str) -> None:
 
 
 async def test_the_last_counts_are_sent_at_the_end() -> None:
-    outlets = SinkOutlets()
+    outlets = PipelineSinks()
     stage = connector("span_metrics", "{}", Signal.TRACES, Signal.METRICS, outlets)
     await stage.consume(payload(Signal.TRACES, [{"name": "a"}] * 3, {"service.name": "shop"}))
     await stage.stop()
@@ -168,7 +168,7 @@ async def test_the_last_counts_are_sent_at_the_end() -> None:
 
 @pytest.mark.parametrize("config", ["metrics_expiration: 10s", "resource_metrics_cache_size: 1"])
 async def test_a_new_series_is_forgotten_only_after_its_counts_are_sent(config: str) -> None:
-    outlets, clock = SinkOutlets(), VirtualClock()
+    outlets, clock = PipelineSinks(), VirtualClock()
     settings = settings_for("span_metrics", clock=clock)
     stage = connector("span_metrics", config, Signal.TRACES, Signal.METRICS, outlets, settings)
     async with StandaloneHost("test", clock) as host:

@@ -10,7 +10,7 @@ from sextant._systems.collector.processors.tail_sampling.policies import NamedPo
 from sextant._systems.collector.wireplan.nodes import ITEM, Closure
 from sextant._systems.collector.wireplan.steps import Edit
 from sextant._tools.testkit.telemetry import Sink, settings_for, spans
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, payload, processor
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, payload, processor
 from tests.support.telemetry import all_items
 
 
@@ -110,7 +110,7 @@ async def test_a_stateful_processor_counts_the_other_points_once(caplog):
 @pytest.mark.parametrize("error", [KeyError("a fault"), OSError("disk full")])
 @pytest.mark.parametrize("type_", ["tail_sampling", "span_metrics"])
 async def test_what_sends_in_the_background_survives_any_error(type_, error, caplog):
-    sink, clock = SinkOutlets(), VirtualClock()
+    sink, clock = PipelineSinks(), VirtualClock()
     sink.error, settings = error, settings_for(type_, clock=clock)
     if type_ == "tail_sampling":
         config = "{decision_wait: 1s, policies: [{name: all, type: always_sample}]}"

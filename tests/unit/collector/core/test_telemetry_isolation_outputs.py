@@ -23,7 +23,7 @@ from sextant._systems.collector.pdata.otlp_json import to_json
 from sextant._tools.testkit.http_stub import answering
 from sextant._tools.testkit.ports import free_port
 from sextant._tools.testkit.telemetry import Sink, counted, settings_for, spans
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, exporter, items, payload, processor
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, exporter, items, payload, processor
 from tests.support.telemetry import all_items, bodies, points, started
 
 NAMES = ("item_a", "item_bad", "item_b", "item_bad2", "item_c")
@@ -75,7 +75,7 @@ def gauges():
 @pytest.mark.usefixtures("decoded_engine")
 async def test_count(faulty, caplog):
     faulty("connectors.count.count.Definition.attributes")
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     await connector("count", "", Signal.TRACES, Signal.METRICS, sink).consume(spans(*NAMES))
     assert points(sink) == [("trace.span.count", {}, 3)]
     assert dropped(caplog) == [2]
@@ -84,13 +84,15 @@ async def test_count(faulty, caplog):
 async def test_the_error_of_a_condition_is_no_fault():
     config = """logs: {long: {conditions: ['Len(body) > 3']}}"""
     with pytest.raises(PermanentError, match="target arg must be"):
-        await connector("count", config, Signal.LOGS, Signal.METRICS, SinkOutlets()).consume(payload(Signal.LOGS, [{}]))
+        await connector("count", config, Signal.LOGS, Signal.METRICS, PipelineSinks()).consume(
+            payload(Signal.LOGS, [{}])
+        )
 
 
 @pytest.mark.parametrize("needs", [Level.COUNT, Level.FULL])
 async def test_span_metrics(needs, faulty, caplog):
     faulty("connectors.span_metrics.span_metrics.SpanMetrics._adjusted")
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     config = "{aggregation_temporality: AGGREGATION_TEMPORALITY_DELTA, histogram: {disable: true}}"
     stage = connector("span_metrics", config, Signal.TRACES, Signal.METRICS, sink)
     stage.needs = needs
@@ -107,7 +109,7 @@ async def test_service_graph(faulty, caplog):
         {"name": name, "kind": 3, "trace_id": "1" * 32, "span_id": f"{number:016x}", "attributes": {"db.name": "db"}}
         for number, name in enumerate(NAMES, 1)
     ]
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     stage = connector("service_graph", "metrics_flush_interval: 0s", Signal.TRACES, Signal.METRICS, sink)
     await stage.consume(payload(Signal.TRACES, calls, SHOP))
     assert [point["as_int"] for point in items(sink.payloads[0])[0]["sum"]["data_points"]] == [3]
@@ -117,7 +119,7 @@ async def test_service_graph(faulty, caplog):
 @pytest.mark.usefixtures("decoded_engine")
 async def test_routing_sends_a_faulty_item_nowhere(faulty, caplog):
     faulty("connectors.routing.routing.Routing._matches")
-    sink = SinkOutlets("traces/a", "traces/rest")
+    sink = PipelineSinks("traces/a", "traces/rest")
     route = {"context": "span", "condition": 'name == "item_b"', "pipelines": ["traces/a"]}
     config = json.dumps({"table": [route], "default_pipelines": ["traces/rest"]})
     await connector("routing", config, Signal.TRACES, Signal.TRACES, sink).consume(spans(*NAMES))
@@ -128,7 +130,7 @@ async def test_routing_sends_a_faulty_item_nowhere(faulty, caplog):
 
 async def test_otlp_json(faulty, caplog):
     faulty("connectors.otlp_json.factory.payload_of")
-    sink, lines = SinkOutlets(), [{"body": to_json(spans(name).message()).decode()} for name in NAMES]
+    sink, lines = PipelineSinks(), [{"body": to_json(spans(name).message()).decode()} for name in NAMES]
     await connector("otlp_json", "", Signal.LOGS, Signal.TRACES, sink).consume(payload(Signal.LOGS, lines))
     assert [item["name"] for item in all_items(sink)] == SOUND
     assert dropped(caplog) == [2]
@@ -154,7 +156,7 @@ async def test_a_fault_in_a_planned_condition(type_, monkeypatch, caplog):
     monkeypatch.setattr(engine, "preferred", engine.Engine.ENCODED)
     lengths = {name: len(name) for name in SOUND}
     monkeypatch.setitem(CONVERTERS, "Len", replace(CONVERTERS["Len"], call=lengths.__getitem__))
-    sink = SinkOutlets("logs/a")
+    sink = PipelineSinks("logs/a")
     if type_ == "count":
         stage = connector(type_, "logs: {n: {conditions: ['Len(body) > 0']}}", Signal.LOGS, Signal.METRICS, sink)
     elif type_ == "routing":

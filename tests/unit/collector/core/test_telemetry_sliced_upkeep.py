@@ -19,7 +19,7 @@ from sextant._systems.collector.receivers.kafka.config import KafkaReceiverConfi
 from sextant._systems.collector.receivers.prometheus.conversion import Conversion
 from sextant._systems.collector.slicing import Sliced, drain, settle
 from sextant._tools.testkit.telemetry import Sink, settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, items, payload, processor, receiver
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, items, payload, processor, receiver
 
 SCRAPING = "config: {scrape_configs: [{job_name: a}]}"
 
@@ -101,7 +101,7 @@ async def test_log_dedup_emits_all(pauses):
 
 
 async def test_service_graph_emits_all(pauses):
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     stage = connector("service_graph", "{}", Signal.TRACES, Signal.METRICS, sink, settings_for("service_graph"))
     await stage.consume(payload(Signal.TRACES, [{"kind": 3, "attributes": {"db.name": "d"}}], {"service.name": "a"}))
     await cancel_in_a_pause(pauses, stage._flush())

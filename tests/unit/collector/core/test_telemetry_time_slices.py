@@ -21,7 +21,7 @@ from sextant._systems.collector.pdata.otlp_json import from_json, to_json
 from sextant._systems.collector.pipeline.links import Fanout
 from sextant._systems.collector.slicing import Sliced, drain, settle, split_in_slices
 from sextant._tools.testkit.telemetry import Sink, settings_for
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, exporter, items, payload, processor
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, exporter, items, payload, processor
 
 
 @pytest.fixture
@@ -76,7 +76,7 @@ async def test_a_function_that_a_program_adds_runs_on_its_thread(monkeypatch):
     assert threads == {threading.current_thread()}
 
 
-class SlicedSink(SinkOutlets):
+class SlicedSink(PipelineSinks):
     """Takes many slices for its first payload."""
 
     has_begun = has_ended = False

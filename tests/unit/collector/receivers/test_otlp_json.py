@@ -6,7 +6,7 @@ from sextant._systems.collector.component import Signal
 from sextant._systems.collector.pdata.otlp_json import to_json
 from sextant._tools.testkit.collector import collector
 from sextant._tools.testkit.telemetry import Sink, spans
-from sextant._tools.testkit.telemetry_data import SinkOutlets, connector, payload
+from sextant._tools.testkit.telemetry_data import PipelineSinks, connector, payload
 from tests.support.collectors import eventually
 from tests.support.telemetry import all_items, receiving
 
@@ -51,7 +51,7 @@ async def test_the_connector_unpacks_the_bodies_of_records(tmp_path):
 
 
 async def test_the_connector_reads_a_body_that_was_parsed_into_a_map():
-    sink = SinkOutlets()
+    sink = PipelineSinks()
     logs = payload(Signal.LOGS, [{"body": json.loads(LINES[0])}])
     await connector("otlp_json", "", Signal.LOGS, Signal.TRACES, sink).consume(logs)
     assert [span["name"] for span in all_items(sink)] == ["a", "b"]

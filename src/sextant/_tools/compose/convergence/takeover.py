@@ -15,7 +15,7 @@ from sextant._shared.kube.kinds.docker_annotations import KEEP_FILES, listed_nam
 from sextant._tools.compose import running_marks
 from sextant._tools.compose.cluster.blocking import BlockingSession
 from sextant._tools.compose.cluster.session import Container, Session, containers_of
-from sextant._tools.compose.convergence.cluster.orphaned import orphaned_objects
+from sextant._tools.compose.convergence.cluster.orphaned import find_orphans
 from sextant._tools.compose.convergence.cluster.sessions import attach, in_session
 from sextant._tools.compose.convergence.cluster.storage import storage_obstacle
 from sextant._tools.compose.convergence.set_aside import can_set_aside_of_pods, set_aside_of_pod
@@ -47,7 +47,7 @@ class Takeover:
         if obstacle := in_session(storage_obstacle)(project):
             raise NoContainersError(obstacle)
         self._require_reachable_files()
-        if not takes_orphans(project, has_flag=removes_orphans):
+        if not removes_orphans:
             self._ask_about_orphans()
         in_session(remember_services)(project)
         in_session(remember_ports)(project)
@@ -92,7 +92,10 @@ class Takeover:
             )
 
     def _ask_about_orphans(self) -> None:
-        if not (orphans := ", ".join(orphaned_objects(self._project))):
+        """Get consent to delete what has no successor. Docker's variable gives it for containers alone."""
+        found = find_orphans(self._project)
+        containers = [] if takes_orphans(self._project, has_flag=False) else found.containers
+        if not (orphans := ", ".join([*containers, *found.objects])):
             return
         problem = f"containers would replace this project's workloads, and nothing would replace these: {orphans}"
         if not (consent.can_ask() and consent.ask(f"{problem}. Delete them?", subject="to delete them")):

@@ -1,6 +1,7 @@
 """Finds what a takeover would delete although no container takes its place."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.resources import CONFIGMAPS, NETWORKPOLICIES, SECRETS, SERVICES
@@ -16,22 +17,34 @@ from sextant._tools.project.deploying.removal import Found
 from sextant._tools.project.workloads.volumes import file_object_name
 
 
+class Orphans(NamedTuple):
+    """The names of what no service of the Compose files stands for, as in ``secret/key``."""
+
+    containers: list[str]
+    """What Docker Compose calls orphans too: the workloads of removed services, and one-offs."""
+    objects: list[str]
+    """The objects of manifests."""
+
+
 @in_session
-async def orphaned_objects(session: Session) -> list[str]:
-    """Name the one-offs, and the objects that are made from no service of the Compose files, as in ``secret/key``."""
+async def find_orphans(session: Session) -> Orphans:
     definition = session.definition
     assert definition is not None, "only a project with Compose files gets containers"
     services = [one for one in await session.all_services() if SERVICE_ANNOTATION in meta.annotations(one.workload)]
     succeeded = {meta.uid(one.workload) for one in services if definition.has(one.name)}
+    removed = {meta.uid(one.workload) for one in services} - succeeded
     companions = _companions(definition, services)
-    names = []
+    workloads = []
+    objects = []
     for one in await Deployer(session.client, *session.place).prunable():
         is_near = meta.namespace(one.obj) == session.place[1]
         is_companion = is_near and (one.resource.plural, meta.name(one.obj)) in companions
-        if not (meta.uid(one.obj) in succeeded or is_companion or _is_marked_as_generated(one)):
-            names.append(one.name)
+        if meta.uid(one.obj) in removed:
+            workloads.append(one.name)
+        elif not (meta.uid(one.obj) in succeeded or is_companion or _is_marked_as_generated(one)):
+            objects.append(one.name)
     one_offs = [one.name for one in await session.one_offs() if one.replica.state is not State.REMOVING]
-    return sorted(names) + one_offs
+    return Orphans(sorted(workloads) + one_offs, sorted(objects))
 
 
 def _companions(definition: Definition, services: Sequence[ProjectService]) -> set[tuple[str, str]]:
