@@ -1,0 +1,1 @@
+"""An operator in three releases, and a client that writes its objects without pause."""
