@@ -12,7 +12,14 @@ from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client.debug_container import DebugContainerError, Toolbox, image_for, start_debug_container
 from sextant._shared.kube.client.resources import PODS, SERVICEACCOUNTS
 from sextant._tools.dev.debugging import session
-from sextant._tools.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
+from sextant._tools.dev.debugging.runtimes import (
+    Runtime,
+    add_debugger,
+    attach_configuration,
+    obstacle,
+    run_without_election,
+    runtime_of,
+)
 from sextant._tools.project.builds.building import Artifact
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.sources.project import BuildKind, Source
@@ -54,6 +61,24 @@ def test_sources_are_mapped_by_bind_mounts_and_by_copies():
         {"localRoot": "/projects/shop/lib", "remoteRoot": "/mounted"},
         {"localRoot": "/projects/shop/src", "remoteRoot": "/srv"},
     ]
+
+
+@pytest.mark.parametrize(("origin", "target"), [(".", "/app"), ("app.py", "/app/"), ("app.py", "/app/app.py")])
+def test_sources_are_mapped_by_the_files_of_a_recipe(origin, target):
+    root = Path("/projects/shop")
+    source, files = Source("shop", root, BuildKind.RECIPE), {root / "app.py": ()}
+    artifact = Artifact(source, None, {}, files, lambda _: None, recipe_copies=((root / origin, target),))
+    mappings = attach_configuration("shop", artifact, Runtime.PYTHON, 5678)["pathMappings"]
+    assert mappings == [{"localRoot": "/projects/shop", "remoteRoot": "/app"}]
+
+
+def test_a_debugged_candidate_is_the_only_replica_and_needs_no_lease():
+    deployment, container = {"kind": "Deployment", "spec": {"replicas": 2}}, {"args": ["run", "--leader-elect"]}
+    assert not run_without_election(deployment, {"args": ["run"]})
+    assert deployment["spec"] == {"replicas": 2}
+    assert run_without_election(deployment, container)
+    assert container == {"args": ["run"]}
+    assert deployment["spec"] == {"replicas": 1, "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}}
 
 
 async def test_a_debug_container_is_like_its_target_needs_the_users_right_and_is_used_again():

@@ -188,8 +188,9 @@ def test_a_sync_leaves_a_volume_alone_that_is_mounted_through_the_link(tmp_path)
     assert list(container.own_plan(files)) == ["/srv/app/a.js"]
 
 
-def supervised(**own):
+def supervised(annotations=None, **own):
     (deployment,) = workloads.generate_workload("shop", None)
+    deployment["metadata"]["annotations"] = annotations
     (container,) = workloads.containers_of(deployment)
     container |= own
     process = {"Entrypoint": ["run"], "Cmd": ["$(A)"], "Labels": {"sextant.dev/supervisor": ""}}
@@ -215,6 +216,12 @@ def test_the_supervisor_runs_what_kubernetes_would_have(own, arguments):
 )
 def test_a_container_that_the_supervisor_would_break_is_left_alone(own, reason):
     assert supervised(**own) == (reason, {"name": "shop", "image": "shop", **own})
+
+
+def test_a_workload_may_allow_that_its_root_is_made_writable():
+    context = {"readOnlyRootFilesystem": True, "runAsNonRoot": True}
+    obstacle, container = supervised({"sextant.dev/writable-for-sync": "true"}, securityContext=context)
+    assert (obstacle, container["securityContext"]) == ("", {"readOnlyRootFilesystem": False, "runAsNonRoot": True})
 
 
 @pytest.mark.parametrize(("failures", "stale", "attempts"), [(1, set(), 2), (9, {"shop"}, 3)])

@@ -13,6 +13,7 @@ from sextant._tools.project.manifests import workloads
 HOME = "/.sextant-debug"
 _VOLUME = "sextant-debug"
 _SAMPLED_FILES = 200
+_LEADER_ELECT = "--leader-elect"
 
 
 class Runtime(enum.Enum):
@@ -83,6 +84,22 @@ def add_debugger(
     template["spec"]["volumes"] = [*(template["spec"].get("volumes") or ()), volume]
 
 
+def run_without_election(workload: JSONObject, container: JSONObject) -> bool:
+    """Make a Deployment whose container has ``--leader-elect`` one replica that needs no Lease. False for any other.
+
+    At a breakpoint it could not renew the Lease, and of several replicas the debugged one might not lead.
+    """
+    arguments = container.get("args") or []
+    if workload["kind"] != "Deployment" or _LEADER_ELECT not in arguments:
+        return False
+    container["args"] = [argument for argument in arguments if argument != _LEADER_ELECT]
+    spec = workload["spec"]
+    spec["replicas"] = min(spec.get("replicas", 1), 1)
+    if (spec.get("strategy") or {}).get("type") != "Recreate":  # the old pod is stopped first
+        spec["strategy"] = {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}
+    return True
+
+
 def attach_configuration(name: str, artifact: Artifact, runtime: Runtime, port: int) -> JSONObject:
     """Return an entry of VS Code's ``launch.json``, which editors that speak DAP take as the arguments of attach."""
     mappings = [{"localRoot": str(local), "remoteRoot": remote} for local, remote in _source_roots(artifact, runtime)]
@@ -103,7 +120,7 @@ def _source_roots(artifact: Artifact, runtime: Runtime) -> list[tuple[Path, str]
     }
     for file in files[:_SAMPLED_FILES]:
         if file.is_relative_to(source.directory) and not any(file.is_relative_to(root) for root in roots):
-            for destination in (artifact.destinations(str(file.relative_to(source.directory))) or ())[:1]:
+            for destination in _destinations(artifact, file)[:1]:
                 local = file
                 remote = destination
                 while local != source.directory and local.name == posixpath.basename(remote):
@@ -111,6 +128,17 @@ def _source_roots(artifact: Artifact, runtime: Runtime) -> list[tuple[Path, str]
                     remote = posixpath.dirname(remote)
                 roots[local] = remote
     return list(roots.items()) or [(source.directory, artifact.process.get("WorkingDir") or "/")]
+
+
+def _destinations(artifact: Artifact, file: Path) -> list[str]:
+    """Return the paths of a source file in the image."""
+    found = []
+    for origin, target in artifact.recipe_copies:
+        if file == origin:
+            found.append(target + file.name if target.endswith("/") else target)
+        elif file.is_relative_to(origin):
+            found.append(posixpath.join(target, file.relative_to(origin).as_posix()))
+    return found or artifact.destinations(str(file.relative_to(artifact.source.directory))) or []
 
 
 def _hook_variable(runtime: Runtime) -> str:

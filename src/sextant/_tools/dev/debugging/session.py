@@ -20,7 +20,14 @@ from sextant._shared.kube.kinds.pod_ports import DEBUG_PORT_ANNOTATION
 from sextant._shared.wire.http.messages import TransportError, UpgradeRefusedError
 from sextant._shared.wire.local_users import AllowedUsers
 from sextant._tools.dev.debugging.images import debugger_image
-from sextant._tools.dev.debugging.runtimes import Runtime, add_debugger, attach_configuration, obstacle, runtime_of
+from sextant._tools.dev.debugging.runtimes import (
+    Runtime,
+    add_debugger,
+    attach_configuration,
+    obstacle,
+    run_without_election,
+    runtime_of,
+)
 from sextant._tools.project.builds.building import Artifact
 from sextant._tools.project.builds.release import Release
 from sextant._tools.project.deploying.logs import list_pods, running_containers
@@ -107,6 +114,8 @@ class DebugSession:
         forward.configuration = attach_configuration(name, artifact, runtime, forward.port)
         inherited = await _inherited_variables(self._client, container, forward.namespace, objects)
         add_debugger(template, container, artifact.process, runtime, images[runtime], forward.port, inherited=inherited)
+        if run_without_election(obj, container):
+            self._tell(f"note: {name} runs as one replica without --leader-elect, so a breakpoint costs no Lease")
         annotations = workloads.section(template, "metadata", "annotations")
         annotations[f"{DEBUG_PORT_ANNOTATION}{forward.port}"] = container["name"]
 

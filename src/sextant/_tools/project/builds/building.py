@@ -91,6 +91,8 @@ class Artifact:
     """The digests of the SQLite databases in that copy."""
     ignored_data: Snapshot = field(default_factory=dict)
     """The files from earlier containers that the image has in spite of ``.dockerignore``."""
+    recipe_copies: tuple[tuple[Path, str], ...] = ()
+    """The ``from`` and ``to`` of a recipe's ``files``."""
 
     @property
     def ports(self) -> list[int]:
@@ -236,7 +238,9 @@ async def build_artifact(
         base = await _recipe_base(recipe, directory, cache, boundary)
         await launcher.seek_approval()
         image = await build_image(recipe, directory, cache.content, cache.access, base, launcher)
-        return Artifact(source, image, image.config().process, snapshot, lambda _: None, recipe_port(recipe))
+        copies = tuple((directory / copy.source, copy.to) for copy in recipe.files)
+        process = image.config().process
+        return Artifact(source, image, process, snapshot, lambda _: None, recipe_port(recipe), recipe_copies=copies)
     databases = await asyncio.to_thread(database_digests, source.directory, snapshot if sources_path else {})
     return Artifact(
         source, image, image.config().process, snapshot, destinations, sources_path=sources_path, databases=databases

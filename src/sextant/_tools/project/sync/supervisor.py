@@ -13,6 +13,7 @@ from sextant._shared.images.building.builder import extend_image
 from sextant._shared.images.building.layers import Entry
 from sextant._shared.images.building.recipe import Recipe
 from sextant._shared.images.errors import InvalidArgumentError
+from sextant._shared.kube.kinds.project_names import WRITABLE_FOR_SYNC_ANNOTATION
 from sextant._shared.kube.kinds.projects import DEPENDS_ON_ANNOTATION
 from sextant._shared.kube.kinds.workloads.templates import pod_template
 from sextant._tools.project.builds.building import Artifact
@@ -49,11 +50,13 @@ def supervise(artifact: Artifact, users: Sequence[tuple[JSONObject, JSONObject]]
     if _LABEL not in (artifact.process.get("Labels") or {}):
         return "it needs a statically linked BusyBox on this machine (busybox-static on Debian, busybox on Fedora)"
     commands = [_command_line(container, artifact.process) for _, container in users]
-    for (_, container), command in zip(users, commands, strict=True):
-        if obstacle := _obstacle(container, command):
+    for (obj, container), command in zip(users, commands, strict=True):
+        if obstacle := _obstacle(obj, container, command):
             return obstacle
     for (obj, container), command in zip(users, commands, strict=True):
         container |= {"command": [*SUPERVISOR, "init"], "args": command}
+        if _is_read_only(container):
+            container["securityContext"] = container["securityContext"] | {"readOnlyRootFilesystem": False}
         annotations = workloads.section(pod_template(obj) or {}, "metadata", "annotations")
         annotations[f"{workloads.SYNC_ANNOTATION}{container.get('name')}"] = token
         _pass_grace_period(obj, container)
@@ -78,11 +81,16 @@ def _command_line(container: JSONObject, process: JSONObject) -> list[str]:
     return [*(container.get("command") or words("Entrypoint")), *arguments]
 
 
-def _obstacle(container: JSONObject, command: list[str]) -> str:
+def _is_read_only(container: JSONObject) -> bool:
+    return bool((container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
+
+
+def _obstacle(workload: JSONObject, container: JSONObject, command: list[str]) -> str:
     """Return why a container cannot run under the supervisor, or ""."""
     mounts = (posixpath.normpath(f"/{mount.get('mountPath')}") for mount in container.get("volumeMounts") or ())
     program = str(command[0]) if command else ""
-    if (container.get("securityContext") or {}).get("readOnlyRootFilesystem"):
+    annotations = workload.get("metadata", {}).get("annotations") or {}
+    if _is_read_only(container) and annotations.get(WRITABLE_FOR_SYNC_ANNOTATION) != "true":
         return "its file system is read-only"
     if any(mount.lstrip("/").partition("/")[0] in ("", HOME[1:]) for mount in mounts):
         return f"a volume hides {HOME}"
