@@ -75,7 +75,7 @@ kubernetes: $(VENV)/.stamp ## follow Kubernetes VERSION: regenerate its data and
 site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server
 	$(BIN)/python -m mkdocs build
 
-dist: $(VENV)/.dist ## the source archive, the pure wheel and a manylinux wheel, in dist; needs micromamba
+dist: $(VENV)/.dist ## the source archive, the pure wheel, a manylinux wheel and sextant-client's wheel, in dist; needs micromamba
 	scripts/package/build_dist.sh $(BIN)/python
 
 release-check: $(VENV)/.stamp ## all that a release must pass (hours); resumes where it stopped; STEPS=... selects, AGAIN=... repeats

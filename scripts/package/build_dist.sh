@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Build into dist the source archive and, from it, the pure wheel and a manylinux wheel for each supported Python.
+# The wheel of sextant-client is built from the checkout.
 # PYTHON has the extra `dist`. SEXTANT_PYTHONS selects versions. A build that fails leaves no dist.
 #
 # A library needs the glibc that it was linked against, so the compiler and an old glibc come from conda-forge.
@@ -68,6 +69,8 @@ rm -rf dist
 from_conda_forge "$toolchain" "gcc_impl_$conda_platform=$gcc" "sysroot_$conda_platform=$glibc" patchelf
 echo "== the source archive and the pure wheel"
 SEXTANT_NATIVE=0 "$python" -m build --outdir "$work/dist"
+echo "== the wheel of sextant-client"
+"$python" -m build --wheel --outdir "$work/dist" packages/client
 for version in $versions; do
   echo "== the $policy wheel for Python $version"
   build_manylinux_wheel "$version"

@@ -20,7 +20,7 @@ version = "0.1.0"
 description = "The $kind $name for Sextant's telemetry pipeline."
 readme = "README.md"
 requires-python = ">=3.14"
-dependencies = ["sextant-cloud"]
+dependencies = []  # it is installed beside Sextant, which is not on PyPI
 
 [project.optional-dependencies]
 dev = ["pytest", "pytest-asyncio"]
@@ -41,7 +41,7 @@ A $kind for Sextant's telemetry pipeline.
 $section
 ```
 
-Change it and see it work:
+Change it and see it work, in the environment that Sextant is installed in:
 
     pip install -e '.[dev]'
     pytest

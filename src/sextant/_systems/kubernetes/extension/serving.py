@@ -4,7 +4,7 @@ import logging
 import random
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol, TypeGuard, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, TypeGuard, runtime_checkable
 
 import msgspec
 import orjson
@@ -38,10 +38,12 @@ from sextant._systems.kubernetes.apiserver.request.path import VERB_OF_METHOD
 from sextant._systems.kubernetes.apiserver.request.replies import JSON, bytes_reply
 from sextant._systems.kubernetes.apiserver.request.routes import Routes
 from sextant._systems.kubernetes.apiserver.request.served import ServedResources
-from sextant._systems.kubernetes.apiserver.server import ApiServer
 from sextant._systems.kubernetes.extension.admission import configurable_plugins
 from sextant._systems.kubernetes.extension.group import ApiGroup, Call, Source
 from sextant._systems.kubernetes.extension.mirror import Mirror, call
+
+if TYPE_CHECKING:  # sextant-client has no API server
+    from sextant._systems.kubernetes.apiserver.server import ApiServer
 
 _log = logging.getLogger("sextant.extension")
 

@@ -4,7 +4,6 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 import orjson
-from isal import igzip
 
 from sextant._shared.foundation.formats import yamlio
 from sextant._shared.foundation.formats.jsonio import JSONObject
@@ -13,6 +12,7 @@ from sextant._shared.kube.apimachinery.protobuf import MEDIA_TYPE, encode_envelo
 from sextant._shared.kube.apimachinery.steps import count_step
 from sextant._shared.wire.http.messages import Headers, Response
 from sextant._systems.kubernetes.apiserver.objects.resources import RegisteredResource
+from sextant._systems.kubernetes.apiserver.request import gzipping
 from sextant._systems.kubernetes.apiserver.request.context import RequestContext
 from sextant._systems.kubernetes.apiserver.request.path import is_true
 
@@ -134,7 +134,7 @@ def compress(reply: Response, headers: Headers) -> None:
     if not isinstance(body, bytes) or len(body) < GZIP_THRESHOLD_BYTES or not _accepts_gzip(headers):
         return
     if not _is_encoded(reply):
-        reply.body = igzip.compress(body, compresslevel=1)
+        reply.body = gzipping.compress(body)
         _mark_as_gzip(reply)
 
 

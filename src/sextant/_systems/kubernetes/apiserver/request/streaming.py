@@ -4,10 +4,9 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final
 
-from isal import isal_zlib
-
 from sextant._shared.foundation.concurrency.timeslices import TimeSlice
 from sextant._shared.wire.http.messages import Response
+from sextant._systems.kubernetes.apiserver.request import gzipping
 from sextant._systems.kubernetes.apiserver.request.context import RequestContext
 from sextant._systems.kubernetes.apiserver.request.negotiation import (
     _accepts_gzip,
@@ -20,7 +19,6 @@ from sextant._systems.kubernetes.apiserver.request.user import IN_PROCESS
 
 PIECE_BYTES: Final = 128 * 1024
 _COMPRESSED_AT_ONCE_BYTES: Final = 256 * 1024
-_GZIP_CONTAINER: Final = 16 + isal_zlib.MAX_WBITS
 
 
 def may_stream(ctx: RequestContext) -> bool:
@@ -55,7 +53,7 @@ async def _cut(body: bytes, time_slice: TimeSlice) -> AsyncGenerator[bytes]:
 
 
 async def _compressed(pieces: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
-    compressor = isal_zlib.compressobj(1, wbits=_GZIP_CONTAINER)
+    compressor = gzipping.compressor()
     async with aclosing(pieces):
         async for piece in pieces:
             if packed := compressor.compress(piece):
