@@ -121,7 +121,8 @@ def _entry_point_files(directory: str) -> Iterator[bytes]:
 
 def _load(kind: str, type_: str, target: str) -> Factory[Any, Any]:
     module, _, attribute = target.partition(":")
-    factory = getattr(import_module(module), attribute, None)
+    found = getattr(import_module(module), attribute, None)
+    factory = getattr(found, "factory", found)  # an operator or a PromQL function stands for its factory
     if not isinstance(factory, Factory):
         raise RegistryError(f"{target!r}, registered as {kind} {type_!r}, is not a Factory")
     if (factory.kind, factory.type) != (kind, type_):

@@ -8,12 +8,15 @@
     assert [alert["alertname"] for alert in rules.alerts(at="12m")] == ["InstanceDown"]
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from os import PathLike
 from pathlib import Path
 
+from sextant._shared.foundation.registry import Registry
 from sextant._shared.promlib.model.durations import parse_duration
 from sextant._shared.promlib.model.labels import Labels
+from sextant._systems.prometheus.functions.definition import UserFunction, installed_functions
 from sextant._systems.prometheus.memory import MemoryStorage
 from sextant._systems.prometheus.model.storage import Sample
 from sextant._systems.prometheus.promql import EVERYTHING, Engine, Limits, Options
@@ -29,6 +32,8 @@ from sextant._systems.prometheus.rules.unittest import ignore
 class Rules:
     """Evaluates rule files against test series. Simulated time starts at zero and advances as queries require.
 
+    Rules and queries may call the installed PromQL functions, and those in ``functions``.
+
     Raises:
         RulesError: a rule file is invalid.
 
@@ -40,13 +45,18 @@ class Rules:
         interval: str = "1m",
         external_labels: Mapping[str, str] | None = None,
         external_url: str = "",
+        functions: Iterable[UserFunction] = (),
     ) -> None:
+        registry = Registry()
+        registry.load_entry_points()
+        by_name = {function.signature.name: function for function in (*installed_functions(registry), *functions)}
+        dialect = replace(EVERYTHING, functions=tuple(function.in_process() for function in by_name.values()))
         self._files = [Path(file) for file in files]
         self._step = parse_duration(interval)
         surroundings = AlertContext(external_labels or {}, external_url)
-        self._defaults = Defaults(self._step / 1000, surroundings=surroundings, dialect=EVERYTHING)
+        self._defaults = Defaults(self._step / 1000, surroundings=surroundings, dialect=dialect)
         self._series: dict[Labels, list[Value]] = {}
-        self._engine = Engine(Options(subquery_step=lambda _: self._step), EVERYTHING)
+        self._engine = Engine(Options(subquery_step=lambda _: self._step), dialect)
         self._begin()
 
     def _begin(self) -> None:

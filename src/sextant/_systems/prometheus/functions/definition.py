@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from sextant._shared.foundation.registry import Factory, Registry
 from sextant._systems.prometheus.promql import ParseError, QueryError, parse
 from sextant._systems.prometheus.promql.evaluation.custom import RangeInput, VectorInput
 from sextant._systems.prometheus.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
@@ -23,6 +24,11 @@ class UserFunction:
 
     signature: Function
     function: Callable[..., Any]
+
+    @property
+    def factory(self) -> Factory[None, UserFunction]:
+        """The factory for the entry point ``promql_function/NAME``, which may also name the function itself."""
+        return Factory(KIND, self.signature.name, lambda: None, lambda _config, _dependencies: self)
 
     def in_process(self) -> Function:
         """Return the function's definition for the PromQL parser.
@@ -60,6 +66,12 @@ class UserFunction:
         if found.shape != given.values.shape:
             raise ValueError(f"got an array of shape {found.shape}, want {given.values.shape}")
         return found
+
+
+def installed_functions(registry: Registry) -> list[UserFunction]:
+    """Return the functions that other packages have added to ``registry``."""
+    factories = [registry.get(KIND, name) for name in registry.types(KIND)]
+    return [factory.create(factory.default_config(), {}) for factory in factories]
 
 
 def range_function(function: Callable[..., float | None]) -> UserFunction:

@@ -10,7 +10,7 @@ from multiprocessing.connection import Connection, Pipe
 from typing import Any, Final
 
 from sextant._shared.foundation.registry import Registry
-from sextant._systems.prometheus.functions.definition import KIND
+from sextant._systems.prometheus.functions.definition import installed_functions
 from sextant._systems.prometheus.promql import QueryError
 from sextant._systems.prometheus.promql.syntax.functions import Function
 from sextant._systems.prometheus.promql.values.frames import Floats
@@ -25,8 +25,7 @@ class FunctionRunner:
     """
 
     def __init__(self, sources: Sequence[str], registry: Registry) -> None:
-        factories = [registry.get(KIND, name) for name in registry.types(KIND)]
-        modules = [factory.create(factory.default_config(), {}).function.__module__ for factory in factories]
+        modules = [installed.function.__module__ for installed in installed_functions(registry)]
         self._sources = list(dict.fromkeys([*modules, *sources]))
         self._turn = threading.Lock()
         self._worker: tuple[subprocess.Popen[bytes], Connection] | None = None

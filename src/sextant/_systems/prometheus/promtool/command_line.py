@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.go.flags import KINGPIN, FlagParser
+from sextant._systems.prometheus.promql.syntax.functions import Function
 
 type Defaults = Mapping[str, str | bool]
 
@@ -49,6 +50,8 @@ class ParsedArguments:
     command: Command
     arguments: list[str] = field(default_factory=list)
     given: dict[str, list[str]] = field(default_factory=dict)
+    functions: tuple[Function, ...] = ()
+    """The user-defined PromQL functions, once they are loaded."""
 
     def text(self, flag: str) -> str:
         default = self.command.flags.get(flag, "")

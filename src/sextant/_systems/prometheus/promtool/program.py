@@ -1,7 +1,9 @@
 """The ``promtool`` program: its commands, flags, messages and exit codes."""
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -16,14 +18,17 @@ from sextant._shared.promlib.model.durations import parse_duration
 from sextant._shared.promlib.model.labels import MatchOp
 from sextant._systems.prometheus.promql import ParserOptions, format_query, parse
 from sextant._systems.prometheus.promql.syntax.editing import with_matcher, without_matcher
+from sextant._systems.prometheus.promql.syntax.functions import Function
 from sextant._systems.prometheus.promtool.command_line import Command, Defaults, ParsedArguments, UsageError, read_line
 from sextant._systems.prometheus.promtool.server_commands import AT_URL, seconds_of, server_at, server_commands
 from sextant._systems.prometheus.rules.check import CheckOptions, check_rules
 
 if TYPE_CHECKING:
+    from sextant._systems.prometheus.functions import runner
     from sextant._systems.prometheus.promtool import check, tsdb, tsdb_analyze, tsdb_bench, tsdb_blocks
     from sextant._systems.prometheus.rules import unittest_command
 else:
+    runner = DeferredModule("sextant._systems.prometheus.functions.runner")
     check = DeferredModule("sextant._systems.prometheus.promtool.check")
     tsdb = DeferredModule("sextant._systems.prometheus.promtool.tsdb")
     tsdb_analyze = DeferredModule("sextant._systems.prometheus.promtool.tsdb_analyze")
@@ -35,6 +40,9 @@ else:
 _COMMON: Final[dict[str, str | bool]] = {"experimental": False, "enable-feature": "", "help": False, "version": False}
 _LINT: Final[dict[str, str | bool]] = {"lint": "duplicate-rules", "lint-fatal": False, "ignore-unknown-fields": False}
 _DUMP: Final[dict[str, str | bool]] = {"sandbox-dir-root": "", "min-time": "", "max-time": "", "match": ""}
+_FUNCTIONS: Final[dict[str, str | bool]] = {"query.functions": ""}
+"""The server's flag, on each command that parses PromQL."""
+_FUNCTION_PLUGINS: Final = "promql_function"  # functions.KIND, whose module is slow to import
 
 
 class Promtool:
@@ -61,7 +69,8 @@ class Promtool:
             sys.stderr.write("This command is experimental and requires the --experimental flag to be set.\n")
             return 1
         try:
-            return line.command.run(line)
+            with self._user_functions(line) as functions:
+                return line.command.run(replace(line, functions=functions))
         except UsageError as error:
             sys.stderr.write(f"promtool: error: {error}, try --help\n")
         except RequestError as error:
@@ -70,6 +79,16 @@ class Promtool:
             kind = "query error: " if line.command.words.startswith("query") else ""
             sys.stderr.write(f"{kind}{error}\n")
         return 1
+
+    @contextmanager
+    def _user_functions(self, line: ParsedArguments) -> Iterator[tuple[Function, ...]]:
+        """Load the PromQL functions that a server would: the installed ones, and those of ``--query.functions``."""
+        sources = line.texts("query.functions")
+        if "query.functions" in line.command.flags and (sources or self._registry.types(_FUNCTION_PLUGINS)):
+            with closing(runner.FunctionRunner(sources, self._registry)) as worker:
+                yield worker.functions()
+        else:
+            yield ()
 
     def usage(self, arguments: Sequence[str] = ()) -> str:
         """List all commands, or the commands that match the arguments along with their flags."""
@@ -105,10 +124,14 @@ class Promtool:
                 "Check if the config files are valid or not.",
                 self._check_config,
                 ("config-files...",),
-                {**_LINT, "syntax-only": False, "agent": False, "query.lookback-delta": "5m"},
+                {**_LINT, **_FUNCTIONS, "syntax-only": False, "agent": False, "query.lookback-delta": "5m"},
             ),
             Command(
-                "check rules", "Check if the rule files are valid or not.", _check_rules, ("rule-files?...",), _LINT
+                "check rules",
+                "Check if the rule files are valid or not.",
+                _check_rules,
+                ("rule-files?...",),
+                {**_LINT, **_FUNCTIONS},
             ),
             Command(
                 "check metrics",
@@ -127,7 +150,7 @@ class Promtool:
                 "Unit tests for rules.",
                 _test_rules,
                 ("test-rule-file...",),
-                {"run": "", "debug": False, "diff": False, "ignore-unknown-fields": False, "junit": ""},
+                {"run": "", "debug": False, "diff": False, "ignore-unknown-fields": False, "junit": "", **_FUNCTIONS},
             ),
         )
 
@@ -219,7 +242,7 @@ def _backfills() -> tuple[Command, ...]:
             "Create blocks of data for new recording rules.",
             _backfill,
             ("rule-files...",),
-            {**common, **AT_URL, "start": "", "end": "", "output-dir": "data/", "eval-interval": "60s"},
+            {**common, **AT_URL, **_FUNCTIONS, "start": "", "end": "", "output-dir": "data/", "eval-interval": "60s"},
         ),
         command(
             "tsdb create-blocks-from sextant",
@@ -247,6 +270,7 @@ def _language() -> tuple[Command, ...]:
             "Format PromQL query to pretty printed form.",
             _format,
             ("query",),
+            _FUNCTIONS,
             is_experimental=True,
         ),
         Command(
@@ -254,7 +278,7 @@ def _language() -> tuple[Command, ...]:
             "Set a label matcher in the query.",
             _set_matcher,
             ("query", "name", "value"),
-            {"type": "="},
+            {"type": "=", **_FUNCTIONS},
             {"t": "type"},
             is_experimental=True,
         ),
@@ -263,6 +287,7 @@ def _language() -> tuple[Command, ...]:
             "Delete a label from the query.",
             _delete_matcher,
             ("query", "name"),
+            _FUNCTIONS,
             is_experimental=True,
         ),
     )
@@ -274,6 +299,7 @@ def _dialect(line: ParsedArguments) -> ParserOptions:
         experimental_functions="promql-experimental-functions" in names,
         fill_modifiers="promql-binop-fill-modifiers" in names,
         unquoted_names="promql-unquoted-utf8-names" in names,
+        functions=line.functions,
     )
 
 
@@ -345,6 +371,7 @@ def _backfill(line: ParsedArguments) -> int:
         duration=_block_options(line)["duration"],
         output=line.text("output-dir"),
         evaluation_interval=parse_duration(line.text("eval-interval")) / 1000,
+        dialect=_dialect(line),
     )
 
 

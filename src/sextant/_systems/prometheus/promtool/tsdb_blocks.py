@@ -15,6 +15,7 @@ from sextant._shared.promlib.model.labels import NAME, Labels, labels_of
 from sextant._shared.promlib.textparse.dialects import OPENMETRICS
 from sextant._shared.promlib.textparse.numbers import read_numbers
 from sextant._shared.promlib.textparse.series_parser import parse_series, shown
+from sextant._systems.prometheus.promql import ParserOptions
 from sextant._systems.prometheus.promtool.tsdb import DEFAULT_PATH, HEADER, block_row, exit_code, open_view
 from sextant._systems.prometheus.promtool.tsdb_format import table
 from sextant._systems.prometheus.rules.evaluation import RecordingRule
@@ -194,6 +195,7 @@ def create_blocks_from_rules(
     end: float | None = None,
     output: str = DEFAULT_PATH,
     evaluation_interval: float = 60.0,
+    dialect: ParserOptions | None = None,
     duration: int = DEFAULT_DURATION,
     clock: Clock | None = None,
 ) -> int:
@@ -209,7 +211,8 @@ def create_blocks_from_rules(
         if start >= last:
             raise SextantError("start time is not before end time")
         failures = []
-        for group in load_groups(map(Path, files), replace(Defaults(), interval=evaluation_interval)):
+        defaults = replace(Defaults(), interval=evaluation_interval, dialect=dialect or ParserOptions())
+        for group in load_groups(map(Path, files), defaults):
             for rule in group.rules:
                 if not isinstance(rule, RecordingRule):
                     continue
