@@ -10,6 +10,7 @@ import pytest
 from sextant._shared.kube.apimachinery.admission import DeniedError, admission_rule
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._tools.simulation.cluster import Cluster, ClusterOptions
+from tests.support.apiservers import eventually
 
 PAGE = Path(__file__).parents[2] / "docs/reference/extension-points.md"
 HERE = "/api/v1/namespaces/default"
@@ -28,12 +29,14 @@ async def test_the_documented_rule_runs_once_its_package_is_installed(tmp_path, 
     (info / "METADATA").write_text("Name: coast-rules\nVersion: 1\n")
     (info / "entry_points.txt").write_text("[sextant.factories]\nadmission/owned = coast_rules:owned\n")
     monkeypatch.syspath_prepend(tmp_path)
-    async with cluster_with(owned={"label": "owner"}) as cluster:
+    options = ClusterOptions(scheduler=False, listen=True, admission_settings={"owned": {"label": "owner"}})
+    async with Cluster(options) as cluster:
         call, labelled = cluster.client().call, {"metadata": {"name": "a", "labels": {"owner": "x"}}}
         await call("POST", "/api/v1/namespaces", body=labelled)
         await call("POST", "/api/v1/namespaces/a/configmaps", body=labelled)
         with pytest.raises(StatusError, match='rule "owned" denied the request: the label owner is required'):
             await call("POST", "/api/v1/namespaces/a/configmaps", body={"metadata": {"name": "b"}})
+        await eventually(call, "GET", "/api/v1/namespaces/a/configmaps/kube-root-ca.crt")
 
 
 @pytest.mark.parametrize("mutating", [False, True])

@@ -1,12 +1,11 @@
 """Publishes the cluster's CA bundle in every active namespace, as the ConfigMap ``kube-root-ca.crt``."""
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.controller.runner import Result, Runner
 from sextant._shared.kube.client.resources import CONFIGMAPS, NAMESPACES
 from sextant._shared.kube.client.rest import Selection
 from sextant._systems.kubernetes.controllers.context import ControllerContext
-from sextant._systems.kubernetes.controllers.serviceaccounts import is_active
+from sextant._systems.kubernetes.controllers.serviceaccounts import creating_in_namespace, is_active
 
 NAME = "kube-root-ca.crt"
 DESCRIPTION = (
@@ -20,6 +19,7 @@ class RootCAPublisher:
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
+        self._recorder = context.recorder
         self._data = {"ca.crt": context.config.root_ca}
         self._namespaces = context.informers.informer(NAMESPACES).store
         maps = context.informers.informer(CONFIGMAPS, selection=Selection(fields=f"metadata.name={NAME}"))
@@ -40,8 +40,7 @@ class RootCAPublisher:
         existing = self._maps.get(f"{namespace}/{NAME}")
         if existing is not None and existing.get("data") == self._data:
             return None
-        with suppress_status("AlreadyExists", "NamespaceTerminating"):
-            await self._write(namespace, existing)
+        await self._write(namespace, existing)
         return None
 
     async def _write(self, namespace: str, existing: JSONObject | None) -> None:
@@ -53,4 +52,5 @@ class RootCAPublisher:
             "namespace": namespace,
             "annotations": {"kubernetes.io/description": DESCRIPTION},
         }
-        await self._client.create(CONFIGMAPS, {"metadata": metadata, "data": self._data})
+        with creating_in_namespace(self._recorder, "ConfigMap", namespace, NAME):
+            await self._client.create(CONFIGMAPS, {"metadata": metadata, "data": self._data})

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.namespace_defaults import ROOT_CA, explain_refusal, last_refusal
 from sextant._tools.diagnosis.pods import (
     Reference,
     containers,
@@ -18,7 +19,9 @@ from sextant._tools.diagnosis.pods import (
     workload,
 )
 from sextant._tools.diagnosis.snapshot import Snapshot
-from sextant._tools.diagnosis.wording import closest, kubectl, listing, near_misses
+from sextant._tools.diagnosis.wording import closest, from_event, kubectl, listing, near_misses
+
+_PUBLISHING_SECONDS = 8
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
@@ -30,8 +33,25 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         reports = [*waiting, *snapshot.events(pod, "FailedMount")[-3:], *(status_of(pod).get("conditions") or ())]
         messages = "\n".join(report.get("message") or "" for report in reports)
         for reference in required_references(pod):
-            if reference.target.name != "kube-root-ca.crt":
+            if reference.target.name == ROOT_CA:
+                yield from _check_root_ca(snapshot, pod, reference.target, messages)
+            else:
                 yield from _check_reference(snapshot, pod, reference, messages)
+
+
+def _check_root_ca(snapshot: Snapshot, pod: JSONObject, target: ObjectRef, messages: str) -> Iterator[Finding]:
+    """Yield a finding if the ConfigMap that the cluster publishes in every namespace stays missing."""
+    is_reported = f'configmap "{ROOT_CA}" not found' in messages
+    if snapshot.find(target) or not (is_reported or snapshot.has_read(target.kind, target.namespace)):
+        return
+    affected = (ObjectRef.of(pod),)
+    if refusal := last_refusal(snapshot, target):
+        yield Finding(target, *explain_refusal(target, refusal), (from_event(refusal),), affected)
+    elif is_reported and snapshot.age_of(pod) >= _PUBLISHING_SECONDS:
+        cause = f"pods need the ConfigMap {ROOT_CA}, and the controller manager has not created it"
+        trial = f"kubectl create configmap {ROOT_CA} -n {target.namespace} --dry-run=server"
+        step = f"See whether admission or a quota refuses it: {trial}. If not, check that the controller manager runs."
+        yield Finding(target, cause, step, tuple(map(from_event, snapshot.events(pod, "FailedMount")[-1:])), affected)
 
 
 def _certificate_for(snapshot: Snapshot, secret: ObjectRef) -> JSONObject | None:

@@ -8,6 +8,7 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.kinds.containers import CONTAINER_LABEL
 from sextant._shared.kube.kinds.workloads.rollout import condition
 from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._tools.diagnosis.namespace_defaults import explain_refusal, last_refusal
 from sextant._tools.diagnosis.pods import is_live, status_of, workload
 from sextant._tools.diagnosis.rules.api_extension import WEBHOOK_KINDS
 from sextant._tools.diagnosis.snapshot import Snapshot, last_seen
@@ -75,6 +76,8 @@ def _explain(snapshot: Snapshot, owner: ObjectRef, reason: str) -> tuple[ObjectR
     for kind, pattern in _MISSING:
         if match := pattern.search(reason):
             missing = ObjectRef(kind, namespace if kind == "ServiceAccount" else "", match[1])
+            if refusal := last_refusal(snapshot, missing):
+                return missing, *explain_refusal(missing, refusal)
             cause = f"{kind} {match[1]} does not exist, so the pods that name it cannot be created"
             return missing, cause, f"Create it, or correct the name in {owner}."
     if match := re.search(r"exceeded quota: ([^,]+), (.*)", reason):
