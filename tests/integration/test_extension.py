@@ -12,7 +12,7 @@ from sextant._shared.kube.client.rest import Selection
 from sextant._shared.wire.http.client import HttpClient
 from sextant._shared.wire.http.messages import TransportError
 from sextant._shared.wire.tls import ClientTLS
-from sextant._systems.kubernetes.extension import ExtensionServer, Mounted
+from sextant._systems.kubernetes.extension import ApiGroup, ExtensionServer, Mounted, Object
 from tests.support.apiservers import bare_cluster, eventually
 
 EXAMPLE = Path(__file__).parents[2] / "examples/03-extension-apiserver/notes_server.py"
@@ -62,6 +62,26 @@ async def test_files_are_served_as_a_resource(group, tmp_path, is_mounted):
 
             (tmp_path / "folder.txt").mkdir()
             assert (await client.transport.request("GET", NOTES.path())).status == 503
+
+
+class Note(Object):
+    text: str
+
+
+async def yielding():
+    yield Note(metadata={"name": "a"}, text="b")
+
+
+async def returning_a_generator():
+    return yielding()
+
+
+@pytest.mark.parametrize("lister", [yielding, returning_a_generator])
+async def test_an_async_generator_lists(lister):
+    api = ApiGroup(NOTES.group)
+    api.resource(Note, namespaced=False)(lister)
+    async with bare_cluster() as cluster, running({"notes": Mounted(api, cluster.api)}):
+        assert [note["text"] for note in (await cluster.client().list(NOTES))["items"]] == ["b"]
 
 
 async def test_direct_callers_are_reviewed_by_the_cluster(group):

@@ -1,6 +1,6 @@
 """The declarations of an extension: an API group, its kinds and their handler functions."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -34,7 +34,8 @@ class Call:
     body: bytes
 
 
-type Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
+type Listing = Iterable[Any] | AsyncIterable[Any]
+type Lister = Callable[[], Listing | Awaitable[Listing]]
 
 
 @dataclass(slots=True)
@@ -107,7 +108,7 @@ class ApiGroup:
         columns: Mapping[str, str] | None = None,
         poll_seconds: float | None = 1.0,
     ) -> Callable[[Lister], Source[Kind]]:
-        """Declare a resource. The decorated function lists all its objects, as ``kind`` instances or dicts.
+        """Declare a resource. The decorated function returns or yields its objects, as ``kind`` instances or dicts.
 
         The function is called for each request, and every ``poll_seconds`` while a watch is open; None disables watch.
         ``plural`` defaults to the kind's name in lower case plus "s", and ``short`` are the short names. ``columns``

@@ -9,7 +9,7 @@ import inspect
 import logging
 import uuid
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterable, Callable, Mapping
 from typing import Any
 
 import msgspec
@@ -69,9 +69,7 @@ class Mirror:
                 return
             self._begun += 1
             try:
-                listed = await call(self._source.lister)
-                items = listed if isinstance(listed, list) else await call(list, listed)
-                found = dict(map(self._entry, items))
+                found = dict(map(self._entry, await self._list()))
             except status.StatusError:
                 raise
             except Exception as error:
@@ -80,6 +78,12 @@ class Mirror:
             changed = {key: value for key, value in found.items() if self._differs(key, value)}
             self._commit({**changed, **dict.fromkeys(self._values.keys() - found.keys())})
             self._finished = self._begun
+
+    async def _list(self) -> list[Any]:
+        listed = await call(self._source.lister)
+        if isinstance(listed, AsyncIterable):
+            return [item async for item in listed]
+        return listed if isinstance(listed, list) else await asyncio.to_thread(list, listed)
 
     async def range(self, request: engine.RangeRequest) -> engine.RangeResponse:
         if request.revision > self._revision:
