@@ -76,6 +76,7 @@ class Machine:
         self.data_dir = root / "disk/data"
         self.image_archive = root / "image.tar"
         self.place = 0
+        self.former_projects = set()
         self.transcript: list[str] = []
         self._releases = releases
         self._cgroups = CgroupTree()
@@ -172,6 +173,7 @@ class Machine:
     def move_project(self, place: int) -> None:
         """Give the folder above the project another name. The project's folder keeps its own."""
         before = self.project.parent
+        self.former_projects.add(self.project)
         self.place = place
         before.rename(self.project.parent)
 

@@ -320,7 +320,8 @@ class Sequence:
     def _backup(self) -> None:
         saved = self._saved(str(self.machine.root / f"step-{len(self.taken)}.tar.gz"))
         accepted = self.machine.outside(self.machine.data_dir / "not-backed-up.yaml")
-        accepted.write_text(f"paths: [{self.machine.project / 'bound'}]")
+        projects = {self.machine.project, *self.machine.former_projects}  # a container keeps its path after a move
+        accepted.write_text(f"paths: [{', '.join(str(project / 'bound') for project in projects)}]")
         self.machine.succeed("backup", saved.name)
         self.backups.append(saved)
 
