@@ -261,3 +261,35 @@ def test_a_status_about_an_earlier_generation_is_named(observed, conditions, edi
     status = {"observedGeneration": observed, "conditions": entries}
     thing = obj("Thing", "a", "example.com/v1", metadata=metadata, status=status)
     assert [one.cause for one in diagnose(with_custom(thing), ObjectRef("Thing", "shop", "a"))] == [cause] * bool(cause)
+
+
+STALE = "its operator has handled generation 1, but not the current 2"
+
+
+@pytest.mark.parametrize(
+    ("status", "level", "age", "cause"),
+    [
+        ({"status": {"observedGeneration": 1}}, "Warning", 5, f"{STALE}: no such bucket"),
+        ({"status": {"observedGeneration": 1}}, "Warning", 100, STALE),
+        ({"status": {"observedGeneration": 1}}, "Normal", 5, STALE),
+        ({"status": {"observedGeneration": 2}}, "Warning", 5, ""),
+        ({}, "Error", 5, "it has no status, and its operator reports: no such bucket"),
+        ({}, "Normal", 5, ""),
+    ],
+)
+def test_any_controllers_error_since_the_last_edit_is_named(status, level, age, cause):
+    metadata = {"generation": 2, "managedFields": [{"manager": "helm", "time": ago(60)}]}
+    thing = obj("Thing", "a", "example.com/v1", metadata=metadata, **status)
+    failure = event("Thing", "a", "SyncFailed", "no such bucket", age, level)
+    failure["involvedObject"]["apiVersion"] = "example.com/v1"
+    found = diagnose(with_custom(thing, failure), ObjectRef("Thing", "shop", "a"))
+    assert [one.cause for one in found] == [cause] * bool(cause)
+
+
+def test_a_failing_condition_does_not_hide_that_the_generation_is_new():
+    ready = {"type": "Ready", "status": "False", "message": "no such bucket", "lastTransitionTime": ago(600)}
+    status = {"observedGeneration": 1, "conditions": [ready]}
+    thing = obj("Thing", "a", "example.com/v1", metadata={"generation": 2}, status=status)
+    [found] = diagnose(with_custom(thing), ObjectRef("Thing", "shop", "a"))
+    assert found.cause == "the Thing is not ready: no such bucket"
+    assert found.evidence[-1].text == "observedGeneration is 1, and the current generation 2"

@@ -1,13 +1,14 @@
 """A custom resource reports that it is not ready or has failed, or its status is about an earlier generation."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.kinds.workloads.rollout import condition
-from sextant._tools.diagnosis.findings import Finding, ObjectRef, Severity
-from sextant._tools.diagnosis.snapshot import Snapshot
-from sextant._tools.diagnosis.wording import from_condition, kubectl, shorten
+from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef, Severity
+from sextant._tools.diagnosis.snapshot import Snapshot, last_seen
+from sextant._tools.diagnosis.wording import from_condition, from_event, kubectl, shorten
 
 _GRACE_SECONDS = 20
 _FAILING = (("Ready", "False"), ("Available", "False"), ("Degraded", "True"), ("Stalled", "True"))
@@ -15,23 +16,60 @@ _FAILING = (("Ready", "False"), ("Available", "False"), ("Degraded", "True"), ("
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for obj in (found for kind, objects in snapshot.objects.items() if "." in kind for found in objects):
-        status = obj.get("status")
+        status = obj.get("status", {})
         conditions = status.get("conditions", []) if isinstance(status, dict) else None
         if not isinstance(conditions, list) or not all(isinstance(entry, dict) for entry in conditions):
             continue
         failed = condition(obj, "Succeeded", "False")
         if failed and not any(condition(part, "Succeeded", "False") for part in snapshot.owned_by(obj)):
             yield _failed_run(obj, failed)
-        failing = next(filter(None, (condition(obj, *state) for state in _FAILING)), None)
         if crash := _failed_reconcile(obj):
-            yield _operator_finding(obj, f"its operator fails to reconcile it: {shorten(str(crash['message']))}", crash)
-        elif (
-            failing and snapshot.age(failing.get("lastTransitionTime") or meta.creation_timestamp(obj)) > _GRACE_SECONDS
-        ):
-            reason = shorten(str(failing.get("message") or failing.get("reason")))
-            yield _operator_finding(obj, f"the {obj['kind']} is not ready: {reason}", failing)
-        elif _seconds_since_edit(snapshot, obj) > _GRACE_SECONDS and not meta.deletion_timestamp(obj):
-            yield from _stale(obj, obj["status"], conditions)
+            finding = _operator_finding(
+                obj, f"its operator fails to reconcile it: {shorten(str(crash['message']))}", crash
+            )
+            yield _with_generation(finding, obj)
+        else:
+            yield from _unreconciled(snapshot, obj, status, conditions)
+
+
+def _unreconciled(
+    snapshot: Snapshot, obj: JSONObject, status: JSONObject, conditions: list[JSONObject]
+) -> Iterator[Finding]:
+    """Report what any controller leaves: a failing condition, a stale status, or errors in place of a status."""
+    error = _latest_error(snapshot, obj)
+    failing = next(filter(None, (condition(obj, *state) for state in _FAILING)), None)
+    if failing and snapshot.age(failing.get("lastTransitionTime") or meta.creation_timestamp(obj)) > _GRACE_SECONDS:
+        reason = shorten(str(failing.get("message") or failing.get("reason")))
+        finding = _operator_finding(obj, f"the {obj['kind']} is not ready: {reason}", failing)
+        yield _with_event(_with_generation(finding, obj), error)
+    elif _seconds_since_edit(snapshot, obj) > _GRACE_SECONDS and not meta.deletion_timestamp(obj):
+        for finding in _stale(obj, status, conditions):
+            cause = f"{finding.cause}: {shorten(error['message'])}" if error else finding.cause
+            yield _with_event(replace(finding, cause=cause), error)
+        if error and not status:
+            cause = f"it has no status, and its operator reports: {shorten(error['message'])}"
+            yield _with_event(_operator_finding(obj, cause, None, "info"), error)
+
+
+def _latest_error(snapshot: Snapshot, obj: JSONObject) -> JSONObject | None:
+    """Return the object's newest event if it reports an error since the last edit. kopf gives it the type Error."""
+    events = snapshot.events(obj)
+    if not events or events[-1].get("type") not in ("Warning", "Error") or not events[-1].get("message"):
+        return None
+    return events[-1] if snapshot.age(last_seen(events[-1])) <= _seconds_since_edit(snapshot, obj) else None
+
+
+def _with_event(finding: Finding, event: JSONObject | None) -> Finding:
+    return replace(finding, evidence=(*finding.evidence, from_event(event))) if event else finding
+
+
+def _with_generation(finding: Finding, obj: JSONObject) -> Finding:
+    """Add the evidence that the object's current generation was not observed, if that is so."""
+    observed, generation = obj["status"].get("observedGeneration"), obj["metadata"].get("generation", 0)
+    if not (isinstance(observed, int) and 0 < observed < generation):
+        return finding
+    text = f"observedGeneration is {observed}, and the current generation {generation}"
+    return replace(finding, evidence=(*finding.evidence, Evidence("status", text, ObjectRef.of(obj))))
 
 
 def _operator_finding(obj: JSONObject, cause: str, found: JSONObject | None, severity: Severity = "warning") -> Finding:
