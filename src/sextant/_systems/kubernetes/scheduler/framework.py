@@ -5,6 +5,7 @@ Upstream counterpart: k8s.io/kube-scheduler/framework, whose plug-in names and r
 """
 
 from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Protocol
@@ -99,7 +100,7 @@ class Plugin:
 
     name = ""
     weight = 1
-    events: frozenset[str] = frozenset(Event)
+    events: AbstractSet[str] = frozenset(Event)
     """The events that may make a pod rejected by this plug-in schedulable (upstream's EventsToRegister)."""
     pod_fields: Sequence[str] = ()
     """Dotted paths of the pod fields that the plug-in needs in ``PodInfo.fields``."""

@@ -24,7 +24,7 @@ type EventsByPlugin = Mapping[str, frozenset[str]]
 type Hint = Callable[[str, PodInfo], bool]
 """A queueing hint: given a plug-in's name and a pod, whether the event warrants a retry."""
 
-HELPFUL_EVENTS: dict[str, frozenset[str]] = {plugin.name: plugin.events for plugin in BUILT_IN}
+HELPFUL_EVENTS: dict[str, frozenset[str]] = {plugin.name: frozenset(plugin.events) for plugin in BUILT_IN}
 ANY_EVENT: frozenset[str] = frozenset(Event)
 ALWAYS = frozenset({Event.POD_CHANGED, Event.BINDING_FAILED})
 
