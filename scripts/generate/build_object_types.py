@@ -325,7 +325,12 @@ def generated_files() -> dict[Path, str]:
         constants.append(f"{constant}: ResourceType[{name}, {name}Input]\n")
         arguments = (resource.group, resource.version, resource.plural, resource.kind, resource.namespaced)
         index.append(f"    {constant!r}: {arguments!r},")
-    index += ["}", "TYPE_NAMES = (", *(f"    {name!r}," for name in sorted(sources)), ")\n"]
+    index += ["}", "DEFINITIONS = {"]
+    variants = {OBJECT_META: (TEMPLATE_META, CLUSTER_META), CLAIM: (EMBEDDED_CLAIM,)}
+    for schema, name in type_names().items():
+        names = (name, f"{name}Input", *variants.get(schema, ()))
+        index.append(f"    {schema!r}: {names!r},")
+    index.append("}\n")
     stub = [NOTICE + STUB_IMPORTS, *sources.values(), "".join(constants)]
     return {PACKAGE / "__init__.pyi": "\n".join(stub), PACKAGE / "index.py": "\n".join(index)}
 

@@ -38,7 +38,7 @@ def test_python_has_every_name_of_the_stub():
     classes |= {name for name in aliases if not name.startswith("_")}
     constants = {node.target.id for node in stub.body if isinstance(node, ast.AnnAssign)}
     assert {*classes, *constants, "ObjectList"} == set(types.__all__)
-    assert {getattr(types, name) for name in classes} == {dict}
+    assert {get_args(getattr(types, name))[0] for name in classes} == {dict}
 
 
 def test_a_typed_constant_equals_the_untyped_one(client):

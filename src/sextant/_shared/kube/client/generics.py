@@ -14,6 +14,9 @@ ObjectT_contra = TypeVar("ObjectT_contra", bound=Any, default=JSONObject, contra
 InputT_contra = TypeVar("InputT_contra", default=ObjectT_co, contravariant=True)
 SameInputT_contra = TypeVar("SameInputT_contra", default=ObjectT_co, contravariant=True)
 
+OPENAPI_NAME = "kubernetes_definition"
+"""The key, in the ``extra`` of a msgspec ``Meta``, by which a type of ``client.types`` names its OpenAPI definition."""
+
 if TYPE_CHECKING:
     _PageMeta = TypedDict("_PageMeta", {"continue": str, "remainingItemCount": int}, total=False)
 
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
         items: list[ObjectT]
 
 else:
-    ObjectList = dict  # as all the classes of ``client.types`` are
+    ObjectList = dict
 
 
 class Writable(Generic[ObjectT_co, InputT_contra, SameInputT_contra]):

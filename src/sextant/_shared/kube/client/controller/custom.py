@@ -11,10 +11,12 @@ import msgspec
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.client.controller.definition_checks import definition_errors, printer_warnings, unknown_paths
-from sextant._shared.kube.client.controller.structural import schema_of, status_schema
+from sextant._shared.kube.client.controller.structural import description_of, schema_of, status_schema
 from sextant._shared.kube.client.resources import ResourceType
 
 logger = logging.getLogger("sextant.operator")
+
+_SCALE_PATHS = ("specReplicasPath", "statusReplicasPath", "labelSelectorPath")
 
 
 class CustomResource[SpecT, StatusT](
@@ -65,7 +67,7 @@ class Definition:
     short: tuple[str, ...] = ()
     printer: Mapping[str, str] = field(default_factory=dict)
     rules: tuple[JSONObject, ...] = ()
-    scale: tuple[str, str] | None = None
+    scale: tuple[str, ...] | None = None
     categories: tuple[str, ...] = ()
     is_foreign: bool = False
     """Whether the kind is built in or another controller's.
@@ -73,6 +75,10 @@ class Definition:
     The operator then manages neither its CRD nor its status.
     """
     is_storage: bool = True
+    is_served: bool = True
+    deprecated: bool | str = False
+    described: JSONObject = field(default_factory=dict)
+    """The schema's keyword ``description``, if there is one."""
 
     def manifest(self) -> JSONObject:
         """Return the CustomResourceDefinition."""
@@ -103,14 +109,19 @@ class Definition:
         properties = {"spec": spec, "status": status_schema(self.status)}
         subresources: JSONObject = {"status": {}}
         if self.scale:
-            subresources["scale"] = {"specReplicasPath": self.scale[0], "statusReplicasPath": self.scale[1]}
+            subresources["scale"] = dict(zip(_SCALE_PATHS, self.scale, strict=False))
+        schema = {**self.described, "type": "object", "required": ["spec"], "properties": properties}
         version: JSONObject = {
             "name": self.resource.version,
-            "served": True,
+            "served": self.is_served,
             "storage": self.is_storage,
-            "schema": {"openAPIV3Schema": {"type": "object", "required": ["spec"], "properties": properties}},
+            "schema": {"openAPIV3Schema": schema},
             "subresources": subresources,
         }
+        if self.deprecated:
+            version["deprecated"] = True
+            if isinstance(self.deprecated, str):
+                version["deprecationWarning"] = self.deprecated
         if self.printer:
             version["additionalPrinterColumns"] = printer_columns(self.printer, properties)
         return version
@@ -133,17 +144,23 @@ def crd[R: CustomResource[Any, Any]](
     short: Sequence[str] = (),
     printer: Mapping[str, str] | None = None,
     rules: Sequence[JSONObject] = (),
-    scale: tuple[str, str] | None = None,
+    scale: tuple[str, str] | tuple[str, str, str] | None = None,
     categories: Sequence[str] = (),
     kind: str = "",
     storage: bool = True,
+    served: bool = True,
+    deprecated: bool | str = False,
 ) -> Callable[[type[R]], type[R]]:
     """Class decorator that declares a custom resource. ``definition_of(cls).manifest()`` returns its CRD.
 
     ``plural`` defaults to the lower-case class name plus "s", and ``short`` lists short names. ``printer`` maps column
     headings to JSON paths. ``rules`` are CEL validation rules built with ``cel``. ``scale`` holds the paths of the spec
-    and status replica fields, for the scale subresource. Further versions are classes with the same ``kind``, which
-    defaults to the class name; all but one have ``storage=False``.
+    and status replica fields, for the scale subresource. An autoscaler needs a third, that of a string with the pods'
+    label selector.
+
+    Further versions are classes with the same ``kind``, which defaults to the class name; all but one have
+    ``storage=False``. Clients of a ``deprecated`` version get a warning, with your text if you give one.
+    A version with ``served=False`` answers no requests, but objects that are stored in it stay readable.
 
     A type without a schema, or an invalid name, default, rule or path, raises TypeError or ValueError at once.
     """
@@ -158,6 +175,8 @@ def crd[R: CustomResource[Any, Any]](
             )
         if isinstance(categories, str) or isinstance(short, str) or any(isinstance(rule, str) for rule in rules):
             raise TypeError(f"{name}: short and categories are lists of names, and rules is a list of cel(...)")
+        if scale is not None and len(scale) not in (2, 3):
+            raise ValueError(f"{name}: scale has two paths of replicas, and may have one of a selector: got {scale!r}")
         if not plural and re.search(r"([^aeiou]y|s|x|ch|sh)$", name):
             logger.warning("the resource of %s is %ss: name another with @crd(plural=...)", name, name.lower())
         resource = ResourceType(group, version, plural or f"{name.lower()}s", name, namespaced=scope == "Namespaced")
@@ -171,6 +190,9 @@ def crd[R: CustomResource[Any, Any]](
             scale,
             tuple(categories),
             is_storage=storage,
+            is_served=served,
+            deprecated=deprecated,
+            described=description_of(cls),
         )
         _check(cls.__name__, definition)
         _DEFINITIONS[cls] = definition

@@ -12,6 +12,8 @@ from sextant._shared.kube.apimachinery.schema import check_structural, compile_s
 from sextant._shared.kube.apimachinery.validation import dns1035_label, dns1123_subdomain
 
 _SIMPLE_PATH = re.compile(r"(\.[^.\[\]\\]+)+")
+_SCALE_PREFIXES = ((".spec.",), (".status.",), (".spec.", ".status."))
+_MAX_WARNING_BYTES = 256
 
 
 def definition_errors(manifest: JSONObject) -> Iterator[str]:
@@ -36,9 +38,12 @@ def definition_errors(manifest: JSONObject) -> Iterator[str]:
     for column in version.get("additionalPrinterColumns", ()):
         if not column["jsonPath"].startswith((".", "{.", "[")):
             yield f"printer {column['name']!r}: the path {column['jsonPath']!r} must begin with a dot"
-    for path, prefix in zip(version["subresources"].get("scale", {}).values(), (".spec.", ".status."), strict=False):
-        if not (_SIMPLE_PATH.fullmatch(path) and path.startswith(prefix)):
-            yield f"scale: the path {path!r} must begin with {prefix} and have no index"
+    for path, prefixes in zip(version["subresources"].get("scale", {}).values(), _SCALE_PREFIXES, strict=False):
+        if not (_SIMPLE_PATH.fullmatch(path) and path.startswith(prefixes)):
+            yield f"scale: the path {path!r} must begin with {' or '.join(prefixes)} and have no index"
+    warning = version.get("deprecationWarning", "")
+    if len(warning.encode()) > _MAX_WARNING_BYTES or not warning.isprintable():
+        yield f"deprecated: {warning!r} must be one line of at most {_MAX_WARNING_BYTES} bytes"
 
 
 def printer_warnings(manifest: JSONObject) -> Iterator[str]:

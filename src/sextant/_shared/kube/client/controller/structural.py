@@ -1,11 +1,14 @@
 """Generates structural OpenAPI schemas from msgspec Structs."""
 
+from inspect import cleandoc
 from typing import Any
 
 import msgspec
 from msgspec import inspect
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.client.controller.builtin_schemas import builtin_schema
+from sextant._shared.kube.client.generics import OPENAPI_NAME
 
 _SCALARS: dict[type[inspect.Type], JSONObject] = {
     inspect.BoolType: {"type": "boolean"},
@@ -65,10 +68,18 @@ def status_schema(kind: Any) -> JSONObject:
     return schema
 
 
+def description_of(cls: type) -> JSONObject:
+    """Return a class's own docstring as the keyword ``description``, or nothing if it has none."""
+    text = vars(cls).get("__doc__")
+    return {"description": cleandoc(text)} if text else {}
+
+
 def _schema(kind: inspect.Type) -> JSONObject:
     match kind:
         case inspect.Metadata():
-            return {**_schema(kind.type), **_described(kind.extra_json_schema or {})}
+            builtin = (kind.extra or {}).get(OPENAPI_NAME)
+            plain = builtin_schema(builtin) if builtin else _schema(kind.type)
+            return {**plain, **_described(kind.extra_json_schema or {})}
         case inspect.StrType():
             return {"type": "string", **_limits(kind)}
         case inspect.IntType():
@@ -136,7 +147,7 @@ def _struct(kind: inspect.StructType) -> JSONObject:
             # The server fills defaults in, so that every reader of the object sees them.
             schema["default"] = msgspec.to_builtins(field.default)
         properties[field.encode_name] = schema
-    result: JSONObject = {"type": "object", "properties": properties}
+    result: JSONObject = {**description_of(kind.cls), "type": "object", "properties": properties}
     if required := [field.encode_name for field in kind.fields if field.required]:
         result["required"] = required
     return result
