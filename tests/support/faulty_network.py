@@ -16,6 +16,7 @@ class Proxy:
         host, _, port = target.rpartition(":")
         self._target = host, int(port)
         self._writers: set[asyncio.StreamWriter] = set()
+        self._forgotten: set[asyncio.StreamWriter] = set()
         self._is_open = asyncio.Event()
         self._is_open.set()
         self.address = ""
@@ -33,6 +34,10 @@ class Proxy:
     def swallow(self) -> None:
         """Pass nothing on, and keep every connection open."""
         self._is_open.clear()
+
+    def forget(self) -> None:
+        """Pass nothing more on the present connections, and keep them open. New ones work."""
+        self._forgotten |= self._writers
 
     def pass_on(self) -> None:
         self._is_open.set()
@@ -54,6 +59,8 @@ class Proxy:
     async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_reply: bool) -> None:
         with contextlib.suppress(OSError):
             while data := await reader.read(65536):
+                if writer in self._forgotten:
+                    continue
                 await self._is_open.wait()
                 await CLOCK.sleep(self.delay_seconds)
                 if is_reply and self.left is not None:

@@ -122,6 +122,7 @@ def connect(
         headers=config.headers(),
         server=config.server,
         namespace=config.namespace,
+        needs_short_watches=not multiplexes,
     )
 
 

@@ -4,6 +4,7 @@ Objects are plain dicts. An error response raises ``apimachinery.status.StatusEr
 counterpart: client-go ``rest`` and ``dynamic``.
 """
 
+import re
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, overload
@@ -14,7 +15,7 @@ import orjson
 from sextant._shared.foundation.clock import Clock, SystemClock, real_time
 from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
-from sextant._shared.kube.client import resending
+from sextant._shared.kube.client import resending, tracing
 from sextant._shared.kube.client.generics import (
     InputT_contra,
     ObjectList,
@@ -159,6 +160,8 @@ class RestClient:
     """The URL that the transport reaches. Redirects are followed within it."""
     namespace: str = field(default="default", kw_only=True)
     """The namespace of the kubeconfig's context or of the pod. A call uses it only if it is passed."""
+    needs_short_watches: bool = field(default=False, kw_only=True)
+    """Whether a connection can die unnoticed, as one without PINGs can. Informers then renew their watches often."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -582,23 +585,42 @@ class RestClient:
         while True:
             if self.before_write is not None and method != "GET":
                 self.before_write()
-            began = self.clock.monotonic()
+            send = self._send_in_span if tracing.is_in_span() else self._send
             try:
-                response = await self.transport.request(
-                    method, target, headers=headers, body=body, timeout_seconds=seconds
-                )
+                response = await send(method, target, headers, body, seconds)
             except TransportError as error:
                 is_late = seconds and self.clock.monotonic() + resending.BROKEN_CONNECTION_SECONDS >= started + seconds
                 if is_late or retries == MAX_RETRIES or not resending.is_broken_read(method, error):
                     raise
                 await self.clock.sleep(resending.BROKEN_CONNECTION_SECONDS)
             else:
-                REQUESTS.inc(str(response.status), method)
-                REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
                 if resending.is_success(response.status, target):
                     return response
                 target = await self._next_target(method, target, response, retries)
             retries += 1
+
+    async def _send(
+        self, method: str, target: str, headers: Pairs, body: bytes, seconds: float | None
+    ) -> ClientResponse:
+        began = self.clock.monotonic()
+        try:
+            response = await self.transport.request(method, target, headers=headers, body=body, timeout_seconds=seconds)
+        except (TransportError, TimeoutError) as error:
+            REQUESTS.inc("<error>", method)
+            if isinstance(error, TimeoutError) and seconds and not error.args:
+                error.args = (f"{method} {self._url(target)}: no answer within {seconds:g} s",)
+            raise
+        REQUESTS.inc(str(response.status), method)
+        REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
+        return response
+
+    async def _send_in_span(
+        self, method: str, target: str, headers: Pairs, body: bytes, seconds: float | None
+    ) -> ClientResponse:
+        with tracing.request_span(method, self._url(target)) as span:
+            response = await self._send(method, target, [*headers, *span.headers.items()], body, seconds)
+            span.record_status(response.status)
+        return response
 
     async def stream(self, method: str, path: str, query: Query = (), *, accept: str = JSON) -> ClientStream:
         """Send a request to any path and return the response as a stream, as for watches and logs.
@@ -649,6 +671,10 @@ class RestClient:
     async def close(self) -> None:
         self.is_closed = True
         await self.transport.close()
+
+    def _url(self, target: str) -> str:
+        """Return a request's URL for messages and spans, without any password that the server's URL has."""
+        return re.sub(r"//[^/]*@", "//", self.server.rstrip("/")) + target
 
     def _headers(self, accept: str, content_type: str) -> Pairs:
         token = self.token_source() if self.token_source else ""

@@ -1,6 +1,7 @@
 """The HTTP client: ``messages.Transport`` over TCP, TLS and unix sockets."""
 
-from collections.abc import Awaitable, Iterable
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 
@@ -34,6 +35,8 @@ else:
 _IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"})
 _OWN_FIELDS = frozenset({"host", "content-length", "transfer-encoding"})
 _WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
+_SUSPECT_SILENCE_SECONDS = 5.0
+"""A stream counts as dead if it breaks or is given up after this long without a byte."""
 
 Pairs = Iterable[tuple[str, str]]
 
@@ -42,7 +45,8 @@ class HttpClient:
     """A pooling HTTP client for one server: ``https://host:port``, ``http://host:port`` or ``unix:///path``.
 
     An idempotent request is retried once if its pooled connection was closed before any response data arrived. Other
-    failures are left to the caller, who can check ``TransportError.sent``.
+    failures are left to the caller, who can check ``TransportError.sent``. After a request or stream whose connection
+    seems dead, the idle connections are closed, so that the next request does not meet another dead one.
 
     - ``http2``: True requires HTTP/2 (with prior knowledge if there is no TLS); "auto" uses it if the server offers it
       over TLS. WebSockets and upgrades always use HTTP/1.1.
@@ -116,7 +120,7 @@ class HttpClient:
     ) -> ClientStream:
         async with timeout(self._clock, timeout_seconds):
             reply = await self._exchange(method, target, headers, body)
-        return _Stream(reply, read_idle_seconds or self._read_idle, self._clock)
+        return _Stream(reply, read_idle_seconds or self._read_idle, self._clock, self._pool.drop_idle)
 
     async def websocket(self, target: str, *, subprotocols: Iterable[str] = (), headers: Pairs = ()) -> WebSocket:
         def upgrade(method: str, fields: Pairs) -> Awaitable[tuple[Headers, RawStream]]:
@@ -188,6 +192,8 @@ class HttpClient:
             connection.send(method, message, body)
             return await connection.head()
         except BaseException:
+            if not connection.has_received:
+                self._pool.drop_idle()
             self._pool.give_back(connection)
             raise
 
@@ -242,8 +248,13 @@ class _Stream:
     """A streamed response body (``messages.ClientStream``). It holds its response until fully read or closed."""
 
     def __init__(
-        self, reply: _H1Reply | h2_requests.H2ClientReply, read_idle_seconds: float | None, clock: Clock
+        self,
+        reply: _H1Reply | h2_requests.H2ClientReply,
+        read_idle_seconds: float | None,
+        clock: Clock,
+        on_silence: Callable[[], None],
     ) -> None:
+        self._on_silence = on_silence
         self._clock = clock
         self._reply: _H1Reply | h2_requests.H2ClientReply | None = reply
         self.status = reply.status
@@ -256,7 +267,7 @@ class _Stream:
             return b""
         try:
             async with timeout(self._clock, self._read_idle) as deadline:
-                piece = await reply.piece()
+                piece = await self._next_piece(reply)
         except BrokenConnectionError as error:
             await self.close()
             raise TransportError(str(error), sent=True) from error
@@ -268,6 +279,15 @@ class _Stream:
         if not piece:
             await self.close()
         return piece
+
+    async def _next_piece(self, reply: _H1Reply | h2_requests.H2ClientReply) -> bytes:
+        began = self._clock.monotonic()
+        try:
+            return await reply.piece()
+        except BrokenConnectionError, asyncio.CancelledError:
+            if self._clock.monotonic() - began >= _SUSPECT_SILENCE_SECONDS:
+                self._on_silence()
+            raise
 
     async def close(self) -> None:
         reply, self._reply = self._reply, None

@@ -167,6 +167,12 @@ class Pool:
         connection.idle_since = self._clock.monotonic()
         self._idle.append(connection)
 
+    def drop_idle(self) -> None:
+        """Close the idle connections, after one has failed silently: what has lost it has usually lost them all."""
+        idle, self._idle = self._idle, []
+        for connection in idle:
+            connection.abort()
+
     async def connect(self) -> ClientConnection:
         """Open a connection for a protocol upgrade. It does not count against the pool's limit.
 

@@ -25,6 +25,9 @@ from sextant._shared.wire.http.messages import TransportError
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 PAGE_SIZE = 500
+# The server ends a short watch with a bookmark before it can count as silent.
+_SHORT_WATCH_SECONDS = (30, 40)
+_SHORT_IDLE_SECONDS = 50.0
 
 
 class Sink(Protocol):
@@ -50,7 +53,8 @@ class ReflectorSettings:
     """Reflector timing, in seconds.
 
     ``idle_seconds`` is the idle timeout of a watch. Servers send a bookmark about once a minute, so a longer silence
-    means a half-open connection. ``initial_idle_seconds`` is the same for a streaming list.
+    means a half-open connection. ``initial_idle_seconds`` is the same for a streaming list. A client that
+    ``needs_short_watches`` has lower limits.
     """
 
     watch_min_seconds: int = 300
@@ -93,6 +97,9 @@ class Reflector:
         self._rng = rng or random.Random()  # noqa: S311 - spreads load, guards no secret
         self._backoff = Backoff(self._settings.backoff_initial, self._settings.backoff_maximum, 2.0, 1.0, self._rng)
         self._backoff_used = self._clock.monotonic()
+        self._silence_seconds = self._settings.idle_seconds
+        if client.needs_short_watches:
+            self._silence_seconds = min(self._silence_seconds, _SHORT_IDLE_SECONDS)
         self._stream_lists = self._settings.stream_lists
         self._is_version_lost = False
         self._logger = logging.getLogger("sextant.client.reflector")
@@ -178,20 +185,23 @@ class Reflector:
                     if (metadata.get("annotations") or {}).get(INITIAL_EVENTS_END) == "true":
                         self._replace(objects.values(), metadata["resourceVersion"])
                         return
-                elif event.type == "DELETED":
-                    objects.pop(key_of(event.object), None)
                 elif event.type == "ERROR":
                     error = error_from_status(event.object)
                     self._lost_version(error)
                     raise error
-                else:
+                elif event.type != "DELETED" and self._is_wanted(event.object):
                     objects[key_of(event.object)] = event.object
+                else:
+                    objects.pop(key_of(event.object), None)
             raise TransportError("the watch ended before the end of its initial events", sent=True)
 
         try:
             await self._with_idle_deadline(watch, read(), self._settings.initial_idle_seconds)
         except WatchStalledError as exc:
             raise _InitialEventsUnavailableError("no initial events came to an end") from exc
+
+    def _is_wanted(self, obj: JSONObject) -> bool:  # noqa: ARG002 - a subclass filters
+        return True
 
     async def _list(self) -> None:
         # The first list is consistent, as a streaming list is. With client-go's "0", a restarted controller could
@@ -224,11 +234,16 @@ class Reflector:
         """Consume the open ``watch``, or a new one if it is None, until it ends. Returns True if a relist is needed."""
         started = self._clock.monotonic()
         version = self.resource_version
+        # The watch of a streaming list is a long one, whose first bookmark may be later than the short limit.
+        may_be_quiet = watch is not None and self._client.needs_short_watches
         try:
             if watch is None:
                 watch = await self._open(replace(self._selection, resource_version=version))
             try:
-                await self._with_idle_deadline(watch, self._follow(watch), self._settings.idle_seconds)
+                await self._with_idle_deadline(watch, self._follow(watch), self._silence_seconds)
+            except WatchStalledError:
+                if not may_be_quiet:
+                    raise
             finally:
                 await watch.close()
         except (TransportError, WatchStalledError, TimeoutError, OSError) as exc:
@@ -276,12 +291,15 @@ class Reflector:
 
     async def _open(self, selection: Selection, *, send_initial_events: bool = False) -> Watch:
         low, high = self._settings.watch_min_seconds, self._settings.watch_max_seconds
+        seconds = self._rng.randint(low, high)
+        if self._client.needs_short_watches and not send_initial_events:
+            seconds = min(seconds, self._rng.randint(*_SHORT_WATCH_SECONDS))
         self._watch = await self._client.watch(
             self._resource,
             self._namespace,
             selection=selection,
             send_initial_events=send_initial_events,
-            timeout_seconds=self._rng.randint(low, high),
+            timeout_seconds=seconds,
         )
         return self._watch
 
