@@ -223,7 +223,8 @@ def test_a_program_runs_its_hooks_and_serves_health_and_metrics(cluster, tmp_pat
     command = [sys.executable, "-c", PROGRAM, "run", f"--kubeconfig={cluster.kubeconfig}", f"--health-port={port}"]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as process:
         try:
-            until(lambda: 'controller_runtime_reconcile_total{controller="Namespace"} 1' in get("/metrics")[1], 120)
+            success = 'controller_runtime_reconcile_total{controller="Namespace",result="success"} 1'
+            until(lambda: success in get("/metrics")[1], 120)
             assert "workqueue_depth" in get("/metrics")[1]
             assert get("/healthz") == get("/readyz") == (200, "ok")
             (tmp_path / "broken").touch()
@@ -253,11 +254,12 @@ def test_the_context_takes_the_operators_own_classes_and_structs(cluster):
     @app.reconciler(Pump, where=lambda obj: obj["metadata"]["name"] == "p")
     def reconcile(found, ctx):
         ctx.apply({**pump("nested"), "spec": found.spec}, Pump(metadata={"name": "whole"}, spec=found.spec))
+        ctx.apply(pump("old"))
         ctx.delete(Pump, "old")
         seen.append(ctx.get(Pump, "whole")["spec"])
 
     operator = cluster.start(app)
-    cluster.apply(pump("old"), pump(size=3))
+    cluster.apply(pump(size=3))
     operator.settle()
     assert seen[-1] == {"size": 3}
     assert {obj["metadata"]["name"] for obj in app.cached(Pump)} == {"p", "nested", "whole"}

@@ -1,4 +1,4 @@
-"""``ctx.apply`` changes only the operator's own objects, and ``ctx.create_once`` changes none."""
+"""``ctx.apply`` and ``ctx.delete`` touch only the operator's own objects, and ``ctx.create_once`` changes none."""
 
 import secrets
 
@@ -146,3 +146,65 @@ def test_a_generated_password_is_created_once_and_not_pruned(cluster):
     cluster.start(app, rbac=True)
     assert len(seen) > 2
     assert set(seen) == {stored(cluster)[0]}
+
+
+def deleting(**metadata):
+    app = Operator("sites")
+
+    @app.reconciler(Site, owns=[CONFIGMAPS])
+    async def publish(site, ctx):
+        if "value" in site.spec:
+            await ctx.apply(config_map(site.spec["value"], **metadata))
+        else:
+            await ctx.delete(CONFIGMAPS, "m")
+
+    return app
+
+
+def exists(cluster):
+    return "m" in [found["metadata"]["name"] for found in cluster.call("GET", MAPS)["items"]]
+
+
+@pytest.mark.parametrize("metadata", [{}, {"ownerReferences": []}], ids=["owned", "without an owner"])
+def test_an_own_object_is_deleted(cluster, metadata):
+    operator = cluster.start(deleting(**metadata), rbac=True)
+    for spec in ({"value": "mine"}, {"other": ""}):
+        cluster.apply(site(**spec))
+        operator.settle()
+        assert (exists(cluster), failure(cluster)) == ("value" in spec, "")
+
+
+def test_somebody_elses_object_is_not_deleted(cluster):
+    cluster.apply(config_map("theirs"))
+    operator = cluster.start(deleting())
+    cluster.apply(site())
+    operator.settle()
+    assert stored(cluster) == ("theirs", [])
+    assert "this operator did not make it: catch NotOwnedError" in failure(cluster)
+
+
+def test_the_object_of_another_owner_is_not_deleted(cluster):
+    operator = cluster.start(deleting())
+    for owner in (site("a", value="a"), site("b")):
+        cluster.apply(owner)
+        operator.settle()
+    assert stored(cluster) == ("a", ["a"])
+    assert "belongs to Site a" in failure(cluster, "b")
+
+
+def test_an_object_that_is_replaced_between_the_check_and_the_deletion_stays(cluster, monkeypatch):
+    operator, read = cluster.start(deleting()), ownership.find
+
+    async def read_and_replace(client, *arguments):
+        found = await read(client, *arguments)
+        monkeypatch.setattr(ownership, "find", read)
+        await client.delete(CONFIGMAPS, "m", "default")
+        await client.create(CONFIGMAPS, config_map("theirs"), "default")
+        return found
+
+    cluster.apply(site(value="mine"))
+    operator.settle()
+    monkeypatch.setattr(ownership, "find", read_and_replace)
+    cluster.apply(site(other=""))
+    operator.settle()
+    assert stored(cluster) == ("theirs", [])

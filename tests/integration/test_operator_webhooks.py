@@ -134,7 +134,7 @@ def test_webhooks_expire_only_on_request(monkeypatch, flags):
     monkeypatch.setattr(
         "sextant._shared.kube.client.controller.command_line.load_client_config", lambda *_, **__: config
     )
-    monkeypatch.setattr("sextant._shared.kube.client.controller.command_line.logs.configure", lambda: None)
+    monkeypatch.setattr("sextant._shared.kube.client.controller.command_line.logs.configure", lambda **_: None)
     app = disks()
     monkeypatch.setattr(app, "serving", serving)
     with pytest.raises(SystemExit, match=f"expires: {bool(flags)}"):

@@ -124,7 +124,9 @@ def operator_decorators() -> str:
 
 def operator_context() -> str:
     methods = [
-        _function("ctx.", getattr(Context, name))
+        _function(
+            "await ctx." if inspect.iscoroutinefunction(getattr(Context, name)) else "ctx.", getattr(Context, name)
+        )
         for name in ("apply", "create_once", "get", "patch", "delete", "event", "now")
     ]
     properties = [f"**`ctx.{name}`**<br>\n{_docstring(getattr(Context, name))}" for name in ("client", "logger")]

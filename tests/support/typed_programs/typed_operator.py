@@ -2,7 +2,9 @@
 
 from typing import assert_type
 
-from sextant.client.controller import AdmissionRequest, Context, DaemonContext, Operator, Result
+from msgspec import Struct
+
+from sextant.client.controller import AdmissionRequest, Context, CustomResource, DaemonContext, Operator, Result, crd
 from sextant.client.controller.predicates import generation_changed
 from sextant.client.types import (
     DEPLOYMENTS,
@@ -57,3 +59,28 @@ def admit(pod: Pod, request: AdmissionRequest) -> None: ...
 def tolerate(pod: Pod, request: AdmissionRequest) -> None:
     pod["spec"].setdefault("tolerations", []).append({"key": "batch", "operator": "Exists"})
     pod["spec"]["priority"] = "high"  # wrong
+
+
+class ShipStatus(Struct):
+    speed: int = 0
+
+
+@crd(group="example.com")
+class Ship(CustomResource[PodInput, ShipStatus]): ...
+
+
+@app.reconciler(Ship)
+async def steer(ship: Ship, ctx: Context[Ship]) -> None:
+    assert_type(ctx.status, ShipStatus)
+    ctx.status = ShipStatus()
+    ctx.status.sped = 1  # wrong
+
+
+@app.daemon(Ship)
+async def log(ship: Ship, ctx: DaemonContext[Ship]) -> None:
+    ctx.status.speed = "fast"  # wrong
+
+
+@app.reconciler(PODS)
+async def report(pod: Pod, ctx: Context[Pod]) -> None:
+    ctx.status["message"] = "a built-in kind's status is a dict"

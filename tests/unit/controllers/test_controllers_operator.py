@@ -239,9 +239,7 @@ def test_resource_names():
 
 async def test_the_pruned_kinds_of_dependencies_are_resource_types(world):
     client, definition = world.client, definition_of(Part)
-    dependencies = OperatorDependencies(
-        "parts", client, InformerFactory(client), Discovery(client), EventRecorder(client, "parts")
-    )
+    dependencies = OperatorDependencies("parts", client, {}, Discovery(client), EventRecorder(client, "parts"))
     dependencies.pruned = frozenset({(definition.resource, r.CONFIGMAPS)})
     ctx = Context(dependencies, definition, {"metadata": {"name": "p", "namespace": "default", "uid": "1"}})
     children = [{"apiVersion": "v1", "kind": kind, "metadata": {"name": "c"}} for kind in ("ConfigMap", "Secret")]

@@ -20,7 +20,16 @@ class TextFormatter(logging.Formatter):
     """
 
     def format(self, record: logging.LogRecord) -> str:
-        return " ".join(f"{key}={_quote(value)}" for key, value in _fields(self, record).items())
+        return _logfmt(_fields(self, record))
+
+
+class UnfoldingFormatter(logging.Formatter):
+    """Formats log records as logfmt, with a traceback on lines of its own below its record."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        fields = _fields(self, record)
+        traceback = [fields.pop("error")] if record.exc_info else []
+        return "\n".join([_logfmt(fields), *traceback])
 
 
 class JSONFormatter(logging.Formatter):
@@ -34,9 +43,15 @@ def configure(
     format: Literal["text", "json"] = "text",  # noqa: A002 - the word users write
     level: str | int = "info",
     stream: TextIO | None = None,
+    *,
+    unfolds_tracebacks: bool = False,
 ) -> None:
-    """Send the records of every ``sextant`` logger to ``stream`` (stderr by default). Safe to call again."""
-    formatters: dict[str, type[logging.Formatter]] = {"text": TextFormatter, "json": JSONFormatter}
+    """Send the records of every ``sextant`` logger to ``stream`` (stderr by default). Safe to call again.
+
+    A program that runs a user's code ``unfolds_tracebacks``, since its author reads them.
+    """
+    text = UnfoldingFormatter if unfolds_tracebacks else TextFormatter
+    formatters: dict[str, type[logging.Formatter]] = {"text": text, "json": JSONFormatter}
     if format not in formatters:
         raise ValueError(f"unknown log format: {format!r} (valid values: {sorted(formatters)})")
     handler = logging.StreamHandler(stream or sys.stderr)
@@ -63,6 +78,10 @@ def _fields(formatter: logging.Formatter, record: logging.LogRecord) -> dict[str
     if record.exc_info:
         fields["error"] = formatter.formatException(record.exc_info)
     return fields
+
+
+def _logfmt(fields: dict[str, Any]) -> str:
+    return " ".join(f"{key}={_quote(value)}" for key, value in fields.items())
 
 
 def _quote(value: object) -> str:

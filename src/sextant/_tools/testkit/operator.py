@@ -10,11 +10,13 @@ from typing import Any, cast
 
 import orjson
 
+from sextant._cluster.bundled.kinds import SYSTEM_KINDS
 from sextant._shared.foundation.clock import VirtualClock
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import status
 from sextant._shared.kube.apimachinery.meta import key_of
 from sextant._shared.kube.client.cache.factory import InformerFactory
+from sextant._shared.kube.client.controller.bundled import offer_definitions
 from sextant._shared.kube.client.controller.daemons import DaemonContext
 from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.resources import CORE_EVENTS
@@ -208,7 +210,16 @@ class RunningOperator:
         if task.done():
             self._task = None
             task.result()
+        await self._serve_bundled_kinds()
         await self._informers.wait_synced(30.0)
+
+    async def _serve_bundled_kinds(self) -> None:
+        """Define the missing kinds that ``sextant up`` serves, such as HTTPRoute, in the groups that it watches."""
+        groups = {informer.resource.group for informer in self._informers.all()}
+        for system in SYSTEM_KINDS:
+            if any(f".{group}".endswith(system.group_suffixes) for group in groups):
+                named = [definition for definition in system.definitions() if definition["spec"]["group"] in groups]
+                await offer_definitions(self._client, named, system.field_manager)
 
     async def _stop(self) -> None:
         task, self._task = self._task, None
@@ -256,8 +267,9 @@ class RunningOperator:
 
     async def _are_caches_current(self) -> bool:
         for informer in self._informers.all():
-            listed = await self._client.list(informer.resource, self._operator.namespace)
-            if _versions(listed["items"]) != _versions(informer.store.list()):
+            listed = await self._client.list(informer.resource, self._operator.namespace, selection=informer.selection)
+            expected = list(filter(informer.keeps, listed["items"]))
+            if _versions(expected) != _versions(informer.store.list()):
                 return False
         return True
 

@@ -1,4 +1,4 @@
-"""The metrics of API clients and work queues, under client-go's names."""
+"""The metrics of API clients, leader election and work queues, under client-go's names."""
 
 from collections.abc import Hashable
 from typing import Final
@@ -14,6 +14,7 @@ REQUEST_SECONDS: Final = PROCESS.histogram(
     (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60),
     "verb",
 )
+IS_LEADER: Final = PROCESS.gauge("leader_election_master_status", "1 while the process holds the Lease.", "name")
 _ADDS: Final = PROCESS.counter("workqueue_adds_total", "Keys added.", "name")
 _RETRIES: Final = PROCESS.counter("workqueue_retries_total", "Keys added again after a failure.", "name")
 _DEPTH: Final = PROCESS.gauge("workqueue_depth", "Keys that wait.", "name")
@@ -29,6 +30,17 @@ class QueueMetrics:
         self._now = clock.monotonic
         self._added: dict[Hashable, float] = {}
         self._taken: dict[Hashable, float] = {}
+
+    def publish(self) -> None:
+        """Have the counters shown before the first key, so that a rate includes it."""
+        _ADDS.inc(self._name, by=0)
+        _RETRIES.inc(self._name, by=0)
+        _DEPTH.set(len(self._added), self._name)
+
+    def work_ages(self) -> list[float]:
+        """Return for how many seconds each key in progress has been worked on."""
+        now = self._now()
+        return [now - taken for taken in self._taken.values()]
 
     def added(self, key: Hashable) -> None:
         if key not in self._added:

@@ -21,6 +21,7 @@ from sextant._shared.foundation.errors import SextantError, one_sentence
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import rfc3339_micro
 from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.instruments import IS_LEADER
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import LEASES
 from sextant._shared.kube.client.rest import RestClient
@@ -109,6 +110,7 @@ class LeaderElector:
         self._logger = logging.getLogger("sextant.client.leaderelection")
         self._renewed_at = 0.0
         self.is_leader = False
+        IS_LEADER.set(0, settings.name)
 
     @property
     def holder(self) -> str:
@@ -158,7 +160,7 @@ class LeaderElector:
 
         def stop_block(error: BaseException) -> None:
             lost.append(error)
-            self.is_leader = False
+            self._set_leading(is_leader=False)
             task.cancel()
 
         renewal = TaskSet(stop_block)
@@ -174,13 +176,13 @@ class LeaderElector:
             if not lost:
                 # The block has ended, and with it all work: only now may another process begin.
                 await self.release()
-            self.is_leader = False
+            self._set_leading(is_leader=False)
 
     async def acquire(self) -> None:
         """Block until this process has acquired the Lease."""
         while not await self._try():
             await self._clock.sleep(self._settings.retry_seconds * (1 + 1.2 * self._rng.random()))
-        self.is_leader = True
+        self._set_leading(is_leader=True)
         self._logger.info("leading", extra={"lease": self._settings.name, "identity": self._settings.identity})
 
     async def release(self) -> None:
@@ -196,6 +198,10 @@ class LeaderElector:
                     await self._client.update(LEASES, lease)
         except (StatusError, TransportError, TimeoutError) as exc:
             self._logger.info("lease not given back: %s", one_sentence(exc))
+
+    def _set_leading(self, *, is_leader: bool) -> None:
+        self.is_leader = is_leader
+        IS_LEADER.set(int(is_leader), self._settings.name)
 
     async def _renew(self) -> None:
         """Keep renewing the Lease; stop when it is lost or the renew deadline passes without a success.

@@ -160,7 +160,7 @@ class WorkQueue[K: Hashable]:
         self, clock: Clock | None = None, rate_limiter: RateLimiter[K] | None = None, *, name: str = ""
     ) -> None:
         self._clock = clock or SystemClock()
-        self._metrics = QueueMetrics(name, self._clock)
+        self.metrics = QueueMetrics(name, self._clock)
         self._policy: QueueState[K] = QueueState()
         self._delayed: DelayedKeys[K] = DelayedKeys()
         self._limiter: RateLimiter[K] = rate_limiter or RateLimiter()
@@ -209,7 +209,7 @@ class WorkQueue[K: Hashable]:
         if self._is_shut_down:
             return
         self._policy.add(key, priority)
-        self._metrics.added(key)
+        self.metrics.added(key)
         self._changed()
 
     def add_after(self, key: K, seconds: float, priority: int = NORMAL_PRIORITY) -> None:
@@ -222,7 +222,7 @@ class WorkQueue[K: Hashable]:
         self._earlier.set()
 
     def add_rate_limited(self, key: K, priority: int = NORMAL_PRIORITY) -> None:
-        self._metrics.retried()
+        self.metrics.retried()
         self.add_after(key, self._limiter.when(key, self._clock.monotonic()), priority)
 
     def forget(self, key: K) -> None:
@@ -254,12 +254,12 @@ class WorkQueue[K: Hashable]:
                 if taker in self._takers:
                     self._takers.remove(taker)
         key = self._policy.get()
-        self._metrics.taken(key)
+        self.metrics.taken(key)
         return key
 
     def done(self, key: K) -> None:
         self._policy.done(key)
-        self._metrics.done(key)
+        self.metrics.done(key)
         self._changed()
 
     async def run(self) -> None:

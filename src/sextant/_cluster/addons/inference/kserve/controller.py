@@ -53,7 +53,11 @@ class InferenceServiceController:
         """By model name, the UID of the InferenceService whose revisions are loaded."""
         self.operator = BundledOperator("sextant-inference", client)
         register = self.operator.reconciler(
-            InferenceService, concurrency=2, finalizer="serving.kserve.io/model", cleanup=self._withdraw
+            InferenceService,
+            concurrency=2,
+            finalizer="serving.kserve.io/model",
+            cleanup=self._withdraw,
+            timeout=None,  # a large model may take hours to fetch
         )
         register(self._reconcile)
         self.operator.on_delete(InferenceService)(self._withdraw)  # another server, or a user, may take the finalizer

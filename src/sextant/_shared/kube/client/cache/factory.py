@@ -9,6 +9,7 @@ from sextant._shared.foundation.clock import timeout
 from sextant._shared.foundation.concurrency.backoff import Backoff
 from sextant._shared.foundation.concurrency.tasks import TaskSet, guard
 from sextant._shared.foundation.errors import SextantError
+from sextant._shared.kube.client.cache.filtering import MetadataFilter
 from sextant._shared.kube.client.cache.informer import (
     SharedInformer,
     Transform,
@@ -20,7 +21,7 @@ from sextant._shared.kube.client.generics import ObjectT
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.rest import RestClient, Selection
 
-type _Key = tuple[ResourceType[Any, Any], str, Selection]
+type _Key = tuple[ResourceType[Any, Any], str, Selection, MetadataFilter | None]
 
 
 class CacheSyncTimeoutError(SextantError):
@@ -95,7 +96,7 @@ class InformerFactory:
 
         ``transform`` modifies each object before it is cached. Only the first caller's is used.
         """
-        key = (resource, namespace, selection or Selection())
+        key = (resource, namespace, selection or Selection(), None)
         if key not in self._informers:
             self._informers[key] = SharedInformer(
                 self.client,
@@ -106,6 +107,24 @@ class InformerFactory:
                 resync_seconds=self._resync_seconds,
                 settings=self._settings,
                 shares_values=resource in self._sharing,
+            )
+            self._start(self._informers[key])
+        return self._informers[key]
+
+    def filtered(
+        self, resource: ResourceType, namespace: str, selection: Selection, keeps: MetadataFilter
+    ) -> SharedInformer:
+        """Return the informer for those selected objects that ``keeps`` accepts. The others take no memory."""
+        key = (resource, namespace, selection, keeps)
+        if key not in self._informers:
+            self._informers[key] = SharedInformer(
+                self.client,
+                resource,
+                namespace=namespace,
+                selection=selection,
+                resync_seconds=self._resync_seconds,
+                settings=self._settings,
+                keeps=keeps,
             )
             self._start(self._informers[key])
         return self._informers[key]
@@ -122,8 +141,8 @@ class InformerFactory:
 
     def find(self, resource: ResourceType[Any, Any]) -> SharedInformer[Any] | None:
         """Return the existing informer for all objects of a resource in the factory's scope, or None."""
-        for (known, _, selection), informer in self._informers.items():
-            if known == resource and selection == Selection():
+        for (known, _, selection, keeps), informer in self._informers.items():
+            if known == resource and selection == Selection() and keeps is None:
                 return informer
         return None
 

@@ -10,12 +10,14 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, cast, overload
 
 from sextant._shared.foundation.clock import Clock, polling
 from sextant._shared.foundation.concurrency.periodic import every
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery.meta import key_of
+from sextant._shared.kube.client.cache.filtering import FilteringReflector, MetadataFilter
 from sextant._shared.kube.client.cache.indexer import Indexer, IndexFunction
 from sextant._shared.kube.client.cache.lister import Lister
 from sextant._shared.kube.client.cache.real_fifo import Delta, DeltaType, RealFIFO
@@ -137,6 +139,7 @@ class SharedInformer(Generic[ObjectT]):
 
     ``run`` works until cancelled. Reads of ``store`` are valid at any time and complete once ``has_synced``.
     With ``shares_values``, cached objects share their equal parts, so modifying one would corrupt others.
+    ``keeps`` narrows the selection further, in this process.
     """
 
     def __init__(
@@ -151,7 +154,10 @@ class SharedInformer(Generic[ObjectT]):
         resync_seconds: float = 0.0,
         settings: ReflectorSettings | None = None,
         shares_values: bool = False,
+        keeps: MetadataFilter | None = None,
     ) -> None:
+        self.selection = selection or Selection()
+        self.keeps = keeps
         self.resource: ResourceType[ObjectT, Any] = resource
         self.store: Indexer[ObjectT] = Indexer(indexers)
         self.lister: Lister[ObjectT] = Lister(self.store)
@@ -162,8 +168,9 @@ class SharedInformer(Generic[ObjectT]):
         self._resync_seconds = resync_seconds
         self._wake = asyncio.Event()
         self._fifo = RealFIFO(self._wake.set)
-        self.reflector = Reflector(
-            client, resource, self._fifo, namespace=namespace, selection=selection, settings=settings
+        reflector = Reflector if keeps is None else partial(FilteringReflector, keeps=keeps)
+        self.reflector: Reflector = reflector(
+            client, resource, self._fifo, namespace=namespace, selection=self.selection, settings=settings
         )
         self._logger = logging.getLogger("sextant.client.informer")
         self._synced = asyncio.Event()

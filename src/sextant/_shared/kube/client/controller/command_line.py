@@ -1,4 +1,4 @@
-"""The command line of an operator: ``run``, ``crds`` and ``manifests``."""
+"""The command line of an operator: ``run``, ``crds``, ``manifests`` and ``migrate``."""
 
 import argparse
 import asyncio
@@ -9,9 +9,10 @@ import signal
 import sys
 import threading
 import uuid
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 from sextant._shared.foundation import logs
@@ -21,9 +22,10 @@ from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.platform import signals
 from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.health import Health
+from sextant._shared.kube.client.controller.stored_versions import migrate
 from sextant._shared.kube.client.controller.webhooks.server import DRAIN_SECONDS, WebhookOptions
 from sextant._shared.kube.client.endpoint import connect
-from sextant._shared.kube.client.kubeconfig import load_client_config
+from sextant._shared.kube.client.kubeconfig import ClientConfig, load_client_config
 from sextant._shared.kube.client.leaderelection import LeaseSettings
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.kube.client.shipping import command as shipping
@@ -31,7 +33,7 @@ from sextant._shared.wire.http.messages import TransportError
 from sextant._shared.wire.http.proxies import is_loopback
 from sextant._shared.wire.http.server import HttpServer, TCPListener
 
-_COMMANDS = ("run", "crds", "manifests")
+_COMMANDS = ("run", "crds", "manifests", "migrate")
 
 
 class Runnable(Protocol):
@@ -54,22 +56,38 @@ def main(operator: Runnable, blueprint: Blueprint, health: Health, arguments: Se
     if options.command == "crds":
         sys.stdout.write(yamlio.dump_all(blueprint.converting_at(blueprint.webhooks.in_cluster(options.namespace))))
         return
+    if options.command == "migrate":
+        _run_to_end(_migrate(blueprint, options))
+        return
     if not options.webhook_namespace and (options.staged or options.webhook_cert_dir):
         sys.exit("error: --staged and --webhook-cert-dir are for a deployed operator: give --webhook-namespace")
-    logs.configure()
+    logs.configure(unfolds_tracebacks=True)
     logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
     operator.namespace = options.namespace or operator.namespace
+    with suppress(KeyboardInterrupt, asyncio.CancelledError):
+        _run_to_end(_run(operator, blueprint, health, options))
+
+
+def _run_to_end(command: Coroutine[Any, Any, None]) -> None:
     try:
-        asyncio.run(_run(operator, blueprint, health, options))
-    except KeyboardInterrupt, asyncio.CancelledError:
-        return
-    except (SextantError, TransportError) as error:
+        asyncio.run(command)
+    except (SextantError, TransportError, TimeoutError) as error:
         sys.exit(f"error: {error}")
 
 
-async def _run(operator: Runnable, blueprint: Blueprint, health: Health, options: argparse.Namespace) -> None:
+def _client_config(options: argparse.Namespace) -> ClientConfig:
     paths = [options.kubeconfig] if options.kubeconfig else None
-    config = load_client_config(paths, options.context, allow_exec=True)
+    return load_client_config(paths, options.context, allow_exec=True)
+
+
+async def _migrate(blueprint: Blueprint, options: argparse.Namespace) -> None:
+    async with connect(_client_config(options), user_agent=blueprint.name) as client:
+        for definition in blueprint.definitions():
+            sys.stdout.write(f"{await migrate(client, definition)}\n")
+
+
+async def _run(operator: Runnable, blueprint: Blueprint, health: Health, options: argparse.Namespace) -> None:
+    config = _client_config(options)
     webhooks = WebhookOptions(
         options.webhook_host,
         options.webhook_port,
@@ -101,6 +119,11 @@ def _port(text: str) -> int:
     return int(text)
 
 
+def _add_cluster_arguments(command: argparse.ArgumentParser) -> None:
+    command.add_argument("--kubeconfig", type=Path, help="default: $KUBECONFIG, ~/.kube/config, or the pod's account")
+    command.add_argument("--context", default="", help="the kubeconfig's context")
+
+
 def parse(name: str, arguments: Sequence[str]) -> argparse.Namespace:
     """Parse the command line of the operator ``name``. The default command is ``run``.
 
@@ -109,8 +132,7 @@ def parse(name: str, arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=f"The Kubernetes operator {name}.", allow_abbrev=False)
     commands = parser.add_subparsers(dest="command")
     run = commands.add_parser("run", help="reconcile until interrupted (the default)", allow_abbrev=False)
-    run.add_argument("--kubeconfig", type=Path, help="default: $KUBECONFIG, ~/.kube/config, or the pod's account")
-    run.add_argument("--context", default="", help="the kubeconfig's context")
+    _add_cluster_arguments(run)
     run.add_argument("-n", "--namespace", default="", help="watch only this namespace")
     run.add_argument("--leader-elect", action="store_true", help=f"reconcile only while holding the Lease {name}")
     run.add_argument("--no-install-crds", action="store_true", help="do not apply the CustomResourceDefinitions")
@@ -126,6 +148,7 @@ def parse(name: str, arguments: Sequence[str]) -> argparse.Namespace:
     crds = commands.add_parser("crds", help="print the CustomResourceDefinitions")
     crds.add_argument("-n", "--namespace", default="default", help="where the conversion webhook runs")
     shipping.add_arguments(commands.add_parser("manifests", help="write what deploys it: YAML or a Helm chart"))
+    _add_cluster_arguments(commands.add_parser("migrate", help="store all objects in their storage version"))
     first = arguments[0] if arguments else ""
     if first in ("-h", "--help") or difflib.get_close_matches(first, _COMMANDS, cutoff=0.7):
         return parser.parse_args(arguments)

@@ -8,10 +8,10 @@ from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import key_of, uid
 from sextant._shared.kube.client.cache.informer import EventHandler, last_state
-from sextant._shared.kube.client.controller import blocking
-from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, decode
+from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, decode, operator_runner
 from sextant._shared.kube.client.controller.reconciliation import Context, OperatorDependencies
-from sextant._shared.kube.client.controller.runner import Result, Runner, TerminalError
+from sextant._shared.kube.client.controller.runner import Result, TerminalError
+from sextant._shared.kube.client.controller.time_limits import TIMEOUT_SECONDS
 
 logger = logging.getLogger("sextant.operator")
 
@@ -27,7 +27,7 @@ class Deletions:
     ) -> None:
         self._callback, self._dependencies, self._kind = callback, dependencies, kind
         self._pending: dict[str, JSONObject] = {}
-        self.runner = Runner(name, self._sync, delays)
+        self.runner = operator_runner(name, self._sync, delays)
         handler = EventHandler(on_update=self._on_update, on_delete=lambda deleted: self._add(last_state(deleted)))
         self.runner.add_handler(kind.informer, handler)
 
@@ -49,7 +49,9 @@ class Deletions:
             async with self._kind.locks.setdefault(key_of(raw), asyncio.Lock()):
                 context: Context[Any] = Context(self._dependencies, callback.definition, raw)
                 context.retries = self.runner.queue.failures(object_uid)
-                result = await blocking.call(callback.function, decode(callback.kind, raw, context), context)
+                with callback.span("On delete", raw):
+                    obj = decode(callback.kind, raw, context)
+                    result = await self._kind.calls.call(key_of(raw), TIMEOUT_SECONDS, callback.function, obj, context)
         except Exception as error:
             logger.debug("%s: %s: %s", name, type(error).__name__, error)
             if isinstance(error, TerminalError):

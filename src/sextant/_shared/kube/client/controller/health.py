@@ -1,15 +1,16 @@
 """An operator's health and metrics port: /healthz, /readyz and /metrics over plain HTTP."""
 
+import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from sextant._shared.foundation.exposition import family, label_text
+from sextant._shared.foundation.exposition import process_lines
 from sextant._shared.foundation.instruments import PROCESS
-from sextant._shared.kube.client.controller import blocking
+from sextant._shared.kube.client.controller import blocking, metrics
 from sextant._shared.kube.client.controller.runner import Runner
 from sextant._shared.wire.http.messages import Request, Response
-from sextant._shared.wire.http.pages import StatusPages, text_page
+from sextant._shared.wire.http.pages import StatusPages, metrics_page, text_page
 
 PORT = 8081
 logger = logging.getLogger("sextant.operator")
@@ -22,9 +23,12 @@ class Health:
         self.is_ready = False
         self.checks: list[Callable[[], Any]] = []
         self._runners = runners
-        self._pages = StatusPages({"started": lambda: None if self.is_ready else "not started"}, self._metrics)
+        self._pages = StatusPages({"started": lambda: None if self.is_ready else "not started"})
 
     async def __call__(self, request: Request) -> Response:
+        if request.path == "/metrics":
+            lines = [*metrics.controller_lines(self._runners()), *PROCESS.lines(), *process_lines()]
+            return metrics_page(lines + await asyncio.to_thread(metrics.authors_lines, lines))
         # The checks may rely on what the startup hooks set up.
         for check in self.checks if self.is_ready and request.path in ("/healthz", "/livez") else ():
             name = getattr(check, "__name__", "check")
@@ -35,13 +39,3 @@ class Health:
                 logger.exception("the health check %s failed", name)
             return text_page(500, f"[-]{name} failed: reason withheld\n")
         return await self._pages(request)
-
-    def _metrics(self) -> list[str]:
-        stats = {label_text([("controller", name)]): runner.stats for name, runner in self._runners().items()}
-        started = (f"{labels} {counts.reconciled}" for labels, counts in stats.items())
-        failed = (f"{labels} {counts.failed}" for labels, counts in stats.items())
-        return [
-            *family("controller_runtime_reconcile_total", "counter", "Reconciles started.", *started),
-            *family("controller_runtime_reconcile_errors_total", "counter", "Reconciles that failed.", *failed),
-            *PROCESS.lines(),
-        ]

@@ -13,7 +13,7 @@ import inspect
 import warnings
 from annotationlib import Format
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, overload
@@ -29,6 +29,7 @@ from sextant._shared.kube.apimachinery.validation import qualified_name
 from sextant._shared.kube.client.cache.factory import InformerFactory
 from sextant._shared.kube.client.cache.informer import EventHandler
 from sextant._shared.kube.client.controller import blocking, command_line
+from sextant._shared.kube.client.controller.caches import KindCache, operator_caches
 from sextant._shared.kube.client.controller.custom import (
     CustomResource,
     Definition,
@@ -42,10 +43,17 @@ from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.filters import Criteria, Filter, label_selector, object_filter
 from sextant._shared.kube.client.controller.health import Health
 from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
-from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, Reconciler, reconciler_runner
+from sextant._shared.kube.client.controller.reconciler import (
+    MAX_BACKOFF_SECONDS,
+    Callback,
+    ReconciledKind,
+    Reconciler,
+    reconciler_runner,
+)
 from sextant._shared.kube.client.controller.reconciliation import AnyKind, Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import Keys, Result, Runner
 from sextant._shared.kube.client.controller.staging import Staging
+from sextant._shared.kube.client.controller.time_limits import TIMEOUT_SECONDS, TimedCalls
 from sextant._shared.kube.client.controller.webhooks import registration
 from sextant._shared.kube.client.controller.webhooks.configuration import Webhooks
 from sextant._shared.kube.client.controller.webhooks.local_conversion import local_conversion
@@ -56,6 +64,7 @@ from sextant._shared.kube.client.generics import ObjectT
 from sextant._shared.kube.client.leaderelection import Candidacy, LeaderElector, LeaseSettings
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.client.retries import retrying
 
 type Kind = type[CustomResource[Any, Any]] | ResourceType
 
@@ -63,6 +72,8 @@ type ReconcileFunction[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], 
 type Cleanup[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], Awaitable[None]]
 
 ESTABLISH_SECONDS = 30.0
+START_SECONDS = 120.0
+"""For how long each step of the start is repeated while the API server is busy or out of reach."""
 
 
 class NotEstablishedError(SextantError):
@@ -111,7 +122,7 @@ class Operator:
         self._shutdown: list[Callable[[Any], Any]] = []
         self._health = Health(lambda: self.runners)
         self._webhooks = Webhooks(name)
-        self._informers: InformerFactory | None = None
+        self._caches: dict[ResourceType, KindCache] = {}
         self.runners: dict[str, Runner] = {}
         self.daemons: list[Daemons] = []
 
@@ -128,6 +139,8 @@ class Operator:
         cleanup: Callable[[Any, Any], Any] | None = None,
         prune: bool = False,
         every: float = 0.0,
+        timeout: float | None = TIMEOUT_SECONDS,
+        max_backoff: float = MAX_BACKOFF_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Filter | None = None,
@@ -146,6 +159,8 @@ class Operator:
         cleanup: Callable[[ObjectT, Any], Any] | None = None,
         prune: bool = False,
         every: float = 0.0,
+        timeout: float | None = TIMEOUT_SECONDS,
+        max_backoff: float = MAX_BACKOFF_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[ObjectT], object] | None = None,
@@ -163,6 +178,8 @@ class Operator:
         cleanup: Callable[[Any, Any], Any] | None = None,
         prune: bool = False,
         every: float = 0.0,
+        timeout: float | None = TIMEOUT_SECONDS,
+        max_backoff: float = MAX_BACKOFF_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[Any], object] | None = None,
@@ -174,11 +191,15 @@ class Operator:
         operator's own status writes do not count as changes. With a ``finalizer``, ``cleanup`` runs before the object
         is deleted. With ``prune``, a call that returns None deletes the objects of ``owns`` that it did not apply.
         It is called only for objects that match ``labels``, ``annotations`` and ``where``.
+
+        A call fails after ``timeout`` seconds; None sets no limit. Retries are at most ``max_backoff`` seconds apart.
         """
         if bool(finalizer) != (cleanup is not None):
             raise ValueError("finalizer and cleanup belong together: one is given without the other; see on_delete")
         if concurrency < 1 or every < 0:
             raise ValueError(f"concurrency must be at least 1 and every not negative: got {concurrency} and {every}")
+        if max_backoff <= 0 or (timeout is not None and timeout <= 0):
+            raise ValueError(f"timeout and max_backoff must be positive seconds: got {timeout} and {max_backoff}")
         if finalizer:
             _check_finalizer(finalizer, resource_type(kind))
         if prune and not owns:
@@ -192,7 +213,20 @@ class Operator:
             if cleanup is not None:
                 _check_signature(cleanup)
             self._registered.append(
-                Reconciler(*subject, function, owned, watched, when, concurrency, finalizer, cleanup, prune, every)
+                Reconciler(
+                    *subject,
+                    function,
+                    owned,
+                    watched,
+                    when,
+                    concurrency,
+                    finalizer,
+                    cleanup,
+                    prune,
+                    every,
+                    timeout,
+                    max_backoff,
+                )
             )
             return function
 
@@ -204,6 +238,7 @@ class Operator:
         kind: Kind,
         *,
         every: float,
+        timeout: float | None = TIMEOUT_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Filter | None = None,
@@ -215,6 +250,7 @@ class Operator:
         kind: ResourceType[ObjectT, Any],
         *,
         every: float,
+        timeout: float | None = TIMEOUT_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[ObjectT], object] | None = None,
@@ -225,6 +261,7 @@ class Operator:
         kind: AnyKind,
         *,
         every: float,
+        timeout: float | None = TIMEOUT_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[Any], object] | None = None,
@@ -236,7 +273,13 @@ class Operator:
         if every <= 0:
             raise ValueError(f"every must be a positive number of seconds: got {every}")
         return self.reconciler(
-            kind, when=lambda old, _new: old is None, every=every, labels=labels, annotations=annotations, where=where
+            kind,
+            when=lambda old, _new: old is None,
+            every=every,
+            timeout=timeout,
+            labels=labels,
+            annotations=annotations,
+            where=where,
         )
 
     @overload
@@ -424,15 +467,16 @@ class Operator:
     def cached(self, kind: AnyKind, namespace: str = "") -> list[Any]:
         """Return the cached objects of a reconciled, owned or watched kind. They must not be modified.
 
+        Of a kind that is only in ``owns``, these are the objects that the operator has applied or its objects control.
+
         Raises:
             LookupError: the operator is not running, or does not watch the kind.
 
         """
         resource = resource_type(kind)
-        informer = self._informers.find(resource) if self._informers else None
-        if informer is None:
+        if resource not in self._caches:
             raise LookupError(f"{resource} are not cached: name them in a reconciler, its owns or its watches")
-        return list(informer.lister.list(namespace))
+        return self._caches[resource].objects(namespace)
 
     def manifests(self) -> list[JSONObject]:
         """Return the CustomResourceDefinitions of the registered ``@crd`` classes."""
@@ -456,6 +500,10 @@ class Operator:
         With ``installs``, the operator's CRDs are applied before the block. A chart's replica gets its ``Staging``.
         """
         webhooks = webhooks or WebhookOptions()
+
+        async def enter(what: str, block: Callable[[], AbstractAsyncContextManager[object]]) -> None:
+            await _patiently(what, lambda: stack.enter_async_context(block()), client)
+
         async with AsyncExitStack() as stack:
             for hook in self._startup:
                 await blocking.call(hook, client)
@@ -463,9 +511,11 @@ class Operator:
                 stack.push_async_callback(blocking.call, hook, client)
             server = WebhookServer(self._webhooks, client, webhooks, self.namespace)
             if self._webhooks:
-                await stack.enter_async_context(running({"webhooks": server}, clock=client.clock))
+                await enter("serving webhooks", lambda: running({"webhooks": server}, clock=client.clock))
                 if installs and "url" in server.target:
-                    await stack.enter_async_context(local_conversion(client, self._webhooks, server.target))
+                    await enter(
+                        "taking over conversion", lambda: local_conversion(client, self._webhooks, server.target)
+                    )
                 if installs:
                     await install_definitions(client, self._blueprint().converting_at(server.target), self.name)
             elif installs:
@@ -502,7 +552,7 @@ class Operator:
             await self._candidacy.stop()
 
     def main(self, arguments: Sequence[str] | None = None) -> None:
-        """Run the operator's command line: ``run`` (the default), ``crds``, ``manifests`` or ``--help``."""
+        """Run the operator's command line: ``run`` (the default), ``crds``, ``manifests`` or ``migrate``."""
         command_line.main(self, self._blueprint(), self._health, arguments)
 
     async def run(
@@ -540,10 +590,14 @@ class Operator:
 
         ``delays`` is the clock for requeues and backoff. ``wall_clock`` replaces the client's clock in ``ctx.now``.
         """
-        client, self._informers = informers.client, informers
+        client = informers.client
+        whole = [callback.definition.resource for callback in (*self._registered, *self._daemons, *self._deletions)]
+        whole += [resource for reconciler in self._registered for resource, _ in reconciler.watches]
+        owned = [(one.definition.resource, child) for one in self._registered for child in one.owns]
+        self._caches = caches = operator_caches(informers, self.name, self.namespace, whole, owned)
         recorder = EventRecorder(client, self.name)
         dependencies = OperatorDependencies(
-            self.name, client, informers, Discovery(client), recorder, namespace=self.namespace, wall_clock=wall_clock
+            self.name, client, caches, Discovery(client), recorder, namespace=self.namespace, wall_clock=wall_clock
         )
         pruning = [reconciler for reconciler in self._registered if reconciler.prune]
         dependencies.pruned = frozenset(
@@ -554,7 +608,7 @@ class Operator:
 
         def kind_of(callback: Callback) -> ReconciledKind:
             if (resource := callback.definition.resource) not in kinds:
-                kinds[resource] = ReconciledKind(informers.informer(resource, self.namespace))
+                kinds[resource] = ReconciledKind(caches[resource].informers[0], TimedCalls(client.clock))
             return kinds[resource]
 
         for callback in (*self._registered, *self._deletions):
@@ -581,7 +635,11 @@ class Operator:
 
 def _model_of(kind: Kind) -> tuple[type[Any] | None, Definition]:
     resource = resource_type(kind)
-    return (None, foreign(resource)) if isinstance(kind, ResourceType) else (kind, definition_of(kind))
+    if isinstance(kind, ResourceType):
+        return None, foreign(resource)
+    if not definition_of(kind).is_served:
+        raise ValueError(f"{kind.__name__} has served=False, so it cannot be watched: name a served version's class")
+    return kind, definition_of(kind)
 
 
 def _registrar[F: Callable[[Any, Any], Any]](
@@ -628,9 +686,16 @@ class _Managed:
 async def install_definitions(client: RestClient, definitions: Sequence[JSONObject], field_manager: str) -> None:
     """Apply CustomResourceDefinitions and wait until the server serves them."""
     for manifest in definitions:
-        await client.apply(CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=field_manager, force=True)
+        apply = partial(client.apply, CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=field_manager, force=True)
+        await _patiently(f"installing {manifest['metadata']['name']}", apply, client)
     for manifest in definitions:
-        await _established(client, manifest["metadata"]["name"])
+        name = manifest["metadata"]["name"]
+        await _patiently(f"waiting for {name}", partial(_established, client, name), client)
+
+
+async def _patiently[T](what: str, step: Callable[[], Awaitable[T]], client: RestClient) -> T:
+    """Run a step of the start, and repeat it while the API server is busy."""
+    return await retrying(what, step, client.clock, START_SECONDS)
 
 
 async def _established(client: RestClient, name: str) -> None:

@@ -1,11 +1,11 @@
-"""Server-side apply that changes only the operator's own objects.
+"""Server-side apply and deletion that touch only the operator's own objects.
 
 Each write carries the resourceVersion that was checked, so an object that appears or changes hands in between is never
-overwritten.
+overwritten or deleted.
 """
 
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from sextant._shared.foundation.errors import SextantError
@@ -14,25 +14,58 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import ResourceType
-from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.client.rest import DeleteOptions, RestClient
 
 _NO_OBJECTS_VERSION: Final = "1"
 """The revision of an empty store. An apply ignores the version if it creates, and otherwise fails with a conflict."""
 _CREATOR_ANNOTATION: Final = "sextant.dev/created-by"
 _ATTEMPTS: Final = 5
+_LABELLED_LIKE_THEIR_PODS: Final = ("jobs.batch", "replicationcontrollers")
 
 
 class NotOwnedError(SextantError):
-    """An object that was to be applied exists, and is somebody else's. The reconcile is retried with back-off."""
+    """An object that was to be applied or deleted is somebody else's. The reconcile is retried with back-off."""
 
 
 @dataclass(frozen=True, slots=True)
-class OwnerApplier:
-    """Applies objects as the field manager ``operator``, on behalf of the reconciled object with ``owner_uid``."""
+class OwnerWriter:
+    """Applies and deletes objects as the field manager ``operator``, on behalf of the reconciled object ``owner``.
+
+    What it applies gets the ``label``, if one is given.
+    """
 
     client: RestClient
     operator: str
-    owner_uid: str
+    owner: JSONObject
+    label: str = ""
+
+    async def adopt(self, resource: ResourceType, wanted: JSONObject) -> JSONObject:
+        """Create or change ``wanted``, whoever has made it."""
+        body = self._labelled(resource, wanted)
+        return await self.client.apply(resource, body, field_manager=self.operator, force=True)
+
+    async def delete(self, resource: ResourceType, name: str, namespace: str, options: DeleteOptions) -> None:
+        """Delete an object, if it exists.
+
+        Raises:
+            NotOwnedError: the object is somebody else's.
+
+        """
+        attempts_left = _ATTEMPTS
+        while live := await find(self.client, resource, name, namespace):
+            if not self._owns(live, {"kind": self.owner["kind"], "name": meta.name(self.owner)}):
+                raise NotOwnedError(
+                    f"{_whose(resource, live)}: catch NotOwnedError to leave it, or delete it with ctx.client.delete"
+                )
+            checked = replace(options, uid=meta.uid(live), resource_version=live["metadata"]["resourceVersion"])
+            try:
+                await self.client.delete(resource, name, namespace, options=checked)
+            except StatusError as error:
+                attempts_left -= 1
+                if error.code not in (404, 409) or not attempts_left:
+                    raise
+            else:
+                return
 
     async def apply(
         self, resource: ResourceType, wanted: JSONObject, cached: JSONObject | None, *, updates: bool
@@ -46,7 +79,7 @@ class OwnerApplier:
         live = cached if cached and self._has_reference(cached) else await self._read(resource, wanted)
         attempts_left = _ATTEMPTS
         while True:
-            if live is not None and not self._owns(live, wanted):
+            if live is not None and not self._owns(live, meta.controller_of(wanted)):
                 if _has_no_fields(wanted):  # such as a Namespace, which only has to exist
                     return live
                 raise NotOwnedError(_refusal(resource, live))
@@ -69,18 +102,29 @@ class OwnerApplier:
         metadata = _precondition(live) | wanted["metadata"]
         if _has_no_fields(wanted):  # without a field, the API server would not record who has applied it
             metadata["annotations"] = {_CREATOR_ANNOTATION: self.operator}
-        body = {**wanted, "metadata": metadata}
-        return await self.client.apply(resource, body, field_manager=self.operator, force=True)
+        return await self.adopt(resource, {**wanted, "metadata": metadata})
+
+    def _labelled(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
+        if not self.label:
+            return obj
+        labels = meta.labels(obj)
+        if not labels and resource.group_resource in _LABELLED_LIKE_THEIR_PODS:  # the server's default for no labels
+            template = (obj.get("spec") or {}).get("template") or {}
+            labels = (template.get("metadata") or {}).get("labels") or {}
+        return {**obj, "metadata": {**obj["metadata"], "labels": {**labels, self.label: "true"}}}
 
     def _has_reference(self, obj: JSONObject) -> bool:
         references = obj["metadata"].get("ownerReferences") or ()
-        return self.owner_uid in (meta.uid(obj), *(reference["uid"] for reference in references))
+        return meta.uid(self.owner) in (meta.uid(obj), *(reference["uid"] for reference in references))
 
-    def _owns(self, live: JSONObject, wanted: JSONObject) -> bool:
-        """Whether the reconciled object owns ``live``, or the operator has applied it and not for another object."""
+    def _owns(self, live: JSONObject, intended: JSONObject | None) -> bool:
+        """Whether the reconciled object owns ``live``, or the operator has applied it and not for another object.
+
+        ``intended`` names the controller that ``live`` is meant to have.
+        """
         if self._has_reference(live):
             return True
-        present, intended = meta.controller_of(live), meta.controller_of(wanted)
+        present = meta.controller_of(live)
         if present and intended and (present["kind"], present["name"]) != (intended["kind"], intended["name"]):
             return False
         return any(
@@ -100,11 +144,14 @@ def _has_no_fields(obj: JSONObject) -> bool:
     return obj.keys() <= {"apiVersion", "kind", "metadata"} and given <= {"name", "namespace"}
 
 
-def _refusal(resource: ResourceType, live: JSONObject) -> str:
+def _whose(resource: ResourceType, live: JSONObject) -> str:
     subject = f"{resource.kind} {meta.key_of(live)}"
     if controller := meta.controller_of(live):
-        return f"{subject} belongs to {controller['kind']} {controller['name']}: use another name"
-    return (
-        f"{subject} exists, and this operator did not make it: use another name, delete it, "
-        "or take it over with ctx.apply(..., adopt=True)"
-    )
+        return f"{subject} belongs to {controller['kind']} {controller['name']}"
+    return f"{subject} exists, and this operator did not make it"
+
+
+def _refusal(resource: ResourceType, live: JSONObject) -> str:
+    if meta.controller_of(live):
+        return f"{_whose(resource, live)}: use another name"
+    return f"{_whose(resource, live)}: use another name, delete it, or take it over with ctx.apply(..., adopt=True)"

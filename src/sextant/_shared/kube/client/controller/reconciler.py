@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,22 +17,33 @@ from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import deletion_timestamp, key_of, uid
 from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client import tracing
 from sextant._shared.kube.client.cache.informer import EventHandler, SharedInformer
-from sextant._shared.kube.client.controller import blocking
 from sextant._shared.kube.client.controller.custom import Definition
 from sextant._shared.kube.client.controller.failures import Failure, ObjectFailures
 from sextant._shared.kube.client.controller.filters import Filter
 from sextant._shared.kube.client.controller.own_writes import OwnWrites
 from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
 from sextant._shared.kube.client.controller.reconciliation import Context, OperatorDependencies
-from sextant._shared.kube.client.controller.runner import Mapper, Result, Runner, TerminalError, controller_key, own_key
+from sextant._shared.kube.client.controller.runner import (
+    Mapper,
+    Reconcile,
+    Result,
+    Runner,
+    TerminalError,
+    controller_key,
+    own_key,
+)
+from sextant._shared.kube.client.controller.time_limits import TimedCalls
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.response_status import is_conflict
+from sextant._shared.kube.client.workqueue import RateLimiter
 from sextant._shared.wire.http.messages import TransportError
 
 logger = logging.getLogger("sextant.operator")
 
+MAX_BACKOFF_SECONDS = 300.0
 _SLOW_RETRIES = 16
 """From this many retries on, they are minutes apart, and each renews the failure's event before it expires."""
 
@@ -48,6 +60,14 @@ class Callback:
     matches: Filter
     function: Callable[[Any, Any], Any]
 
+    def span(self, action: str, obj: JSONObject) -> AbstractContextManager[object]:
+        """Return the block that traces one call of the function for ``obj``."""
+        kind, metadata = self.definition.resource.kind, obj["metadata"]
+        attributes = {"k8s.object.kind": kind, "k8s.object.name": metadata["name"]}
+        if "namespace" in metadata:
+            attributes["k8s.namespace.name"] = metadata["namespace"]
+        return tracing.span(f"{action} {kind}", attributes)
+
 
 @dataclass(frozen=True, slots=True)
 class Reconciler(Callback):
@@ -61,6 +81,8 @@ class Reconciler(Callback):
     cleanup: Callable[[Any, Any], Any] | None
     prune: bool
     every: float
+    timeout: float | None
+    max_backoff: float
 
     def is_finalizing(self, obj: JSONObject) -> bool:
         """Whether the object's deletion waits for this reconciler's cleanup, which no filter may then prevent."""
@@ -72,6 +94,7 @@ class ReconciledKind:
     """State shared by the reconcilers of one kind: the cache, their own writes, and a lock for each object."""
 
     informer: SharedInformer
+    calls: TimedCalls
     own_writes: OwnWrites = field(default_factory=OwnWrites)
     locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
@@ -96,15 +119,25 @@ def decode(kind: type[Any] | None, raw: JSONObject, context: Context[Any]) -> An
         raise TerminalError(f"{kind.__name__} {raw['metadata']['name']!r} does not fit its class: {error}") from error
 
 
+def operator_runner(
+    name: str, sync: Reconcile, delays: Clock, concurrency: int = 1, max_backoff: float = MAX_BACKOFF_SECONDS
+) -> Runner:
+    """Return a controller of an operator, without its watches."""
+    limiter: RateLimiter[str] = RateLimiter(maximum_seconds=max_backoff)
+    runner = Runner(name, sync, delays, concurrency=concurrency, rate_limiter=limiter)
+    runner.queue.metrics.publish()
+    return runner
+
+
 def reconciler_runner(
     name: str, reconciler: Reconciler, dependencies: OperatorDependencies, kind: ReconciledKind, delays: Clock
 ) -> Runner:
     """Return the controller that calls a reconciler, with all its watches. ``delays`` times requeues and back-off."""
-    informers, namespace = dependencies.informers, dependencies.namespace
+    caches = dependencies.caches
     when, matches, is_finalizing = reconciler.when, reconciler.matches, reconciler.is_finalizing
-    owned = [informers.informer(resource, namespace) for resource in reconciler.owns]
+    owned = [informer for resource in reconciler.owns for informer in caches[resource].informers]
     invocation = Invocation(reconciler, dependencies, kind, owned)
-    runner = Runner(name, invocation.sync, delays, concurrency=reconciler.concurrency)
+    runner = operator_runner(name, invocation.sync, delays, reconciler.concurrency, reconciler.max_backoff)
 
     def enters_or_leaves(old: JSONObject | None, new: JSONObject | None) -> bool:
         if new is None:
@@ -130,7 +163,7 @@ def reconciler_runner(
     for informer in owned:
         runner.watch(informer, controller_key(owner.kind, namespaced=owner.namespaced), when=resource_version_changed)
     for resource, mapper in reconciler.watches:
-        runner.watch(informers.informer(resource, namespace), mapper, when=resource_version_changed)
+        runner.watch(caches[resource].informers[0], mapper, when=resource_version_changed)
     return runner
 
 
@@ -176,7 +209,8 @@ class Invocation:
             name = f"{self._reconciler.definition.resource.kind} {key}"
             self._running[key] = None
             try:
-                result = await self._reconcile(raw)
+                with self._reconciler.span("Reconcile", raw):
+                    result = await self._reconcile(raw)
             except Exception as error:
                 logger.debug("%s: %s: %s", name, type(error).__name__, error)
                 self._failures[key] = self._failures.get(key, 0) + 1
@@ -224,7 +258,7 @@ class Invocation:
 
     async def _call(self, raw: JSONObject, context: Context[Any]) -> Result | None:
         reconciler = self._reconciler
-        result = await blocking.call(reconciler.function, decode(reconciler.kind, raw, context), context)
+        result = await self._call_in_time(reconciler.function, raw, context)
         # After a Result the function may have left out children that it still wants.
         if reconciler.prune and result is None:
             await context.prune(self._owned)
@@ -233,6 +267,10 @@ class Invocation:
         if result is not None and not isinstance(result, Result):
             raise TerminalError(f"the function returned {result!r:.40}, not Result or None; set ctx.status instead")
         return Result(reconciler.every) if reconciler.every else None
+
+    async def _call_in_time(self, function: Callable[[Any, Any], Any], raw: JSONObject, context: Context[Any]) -> Any:
+        obj = decode(self._reconciler.kind, raw, context)
+        return await self._kind.calls.call(key_of(raw), self._reconciler.timeout, function, obj, context)
 
     async def _write_success(self, raw: JSONObject, context: Context[Any]) -> None:
         failures = self._dependencies.failures.get(uid(raw), ObjectFailures())
@@ -279,7 +317,7 @@ class Invocation:
         self, raw: JSONObject, cleanup: Callable[[Any, Any], Any], context: Context[Any]
     ) -> Result | None:
         """Call ``cleanup``, and remove the finalizer unless it asks to be called again."""
-        waiting = await blocking.call(cleanup, decode(self._reconciler.kind, raw, context), context)
+        waiting = await self._call_in_time(cleanup, raw, context)
         if isinstance(waiting, Result) and waiting.after > 0:
             return waiting
         try:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, overload
+from typing import TYPE_CHECKING, Any, overload
 
 import msgspec
 import orjson
@@ -15,12 +15,12 @@ from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery.meta import annotations, controller_of, deletion_timestamp, key_of, uid
 from sextant._shared.kube.apimachinery.patch import merge
 from sextant._shared.kube.apimachinery.status import suppress_status
-from sextant._shared.kube.client.cache.factory import InformerFactory
 from sextant._shared.kube.client.cache.informer import Deleted, SharedInformer, last_state
+from sextant._shared.kube.client.controller.caches import KindCache
 from sextant._shared.kube.client.controller.conditions import Conditions
 from sextant._shared.kube.client.controller.custom import CustomResource, Definition, resource_type
 from sextant._shared.kube.client.controller.failures import Failure, ObjectFailures
-from sextant._shared.kube.client.controller.ownership import OwnerApplier
+from sextant._shared.kube.client.controller.ownership import OwnerWriter
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.events import EventRecorder, EventType
 from sextant._shared.kube.client.generics import ObjectT
@@ -41,7 +41,7 @@ class OperatorDependencies:
 
     name: str
     client: RestClient
-    informers: InformerFactory
+    caches: Mapping[ResourceType, KindCache]
     discovery: Discovery
     recorder: EventRecorder
     # What was last applied: the digest of the intent, and the resourceVersion it had led to.
@@ -62,9 +62,9 @@ class OperatorDependencies:
         """Leave the reason of a failure where ``kubectl describe`` shows it."""
         self.recorder.event(obj, "Warning", failure.reason, failure.message)
 
-    def informer_for(self, resource: ResourceType, namespace: str) -> SharedInformer | None:
-        """Return the informer that caches the objects of a kind in ``namespace``, if there is one."""
-        return self.informers.find(resource) if not resource.namespaced or self.namespace in ("", namespace) else None
+    def cache_for(self, resource: ResourceType, namespace: str) -> KindCache | None:
+        """Return the cache that has objects of a kind in ``namespace``, if there is one."""
+        return self.caches.get(resource) if not resource.namespaced or self.namespace in ("", namespace) else None
 
     def forget(self, resource: ResourceType, deleted: Deleted) -> None:
         """Drop the records of a deleted object, but not that of a later apply under its name."""
@@ -80,11 +80,27 @@ def _by_controller(obj: JSONObject) -> Iterable[str]:
     return (reference["uid"],) if reference else ()
 
 
+if TYPE_CHECKING:
+
+    class _StatusOfKind:
+        """Tells type checkers that the status of a ``Context[C]`` has the status type of the ``@crd`` class ``C``."""
+
+        @overload
+        def __get__[S](self, context: Context[CustomResource[Any, S]], owner: object) -> S: ...
+        @overload
+        def __get__(self, context: Context[Any], owner: object) -> Any: ...
+        def __get__(self, context: Any, owner: object) -> Any: ...
+        def __set__(self, context: Context[Any], status: Any) -> None: ...
+
+
 class Context[C: CustomResource[Any, Any] | JSONMapping]:
     """The context of one reconciliation of one object.
 
     ``status`` is a copy that may be modified freely. It is written once, at the end, and only if it changed.
     """
+
+    if TYPE_CHECKING:
+        status = _StatusOfKind()
 
     def __init__(self, surroundings: OperatorDependencies, definition: Definition, raw: JSONObject) -> None:
         self._in = surroundings
@@ -110,7 +126,7 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
         own = deepcopy(self._own_status())  # msgspec does not copy what is typed Any
         self.has_complete_status = kind is not type(None) and not _missing_fields(kind, own)
         """Whether the object's status has every field that its class requires. A new object has none of them."""
-        self.status: Any = deepcopy(self._old_status) if definition.is_foreign else None
+        self.status = deepcopy(self._old_status) if definition.is_foreign else None
         if kind is not type(None):
             self.status = msgspec.convert(own, kind) if self.has_complete_status else _PartialStatus(kind, own)
 
@@ -156,17 +172,20 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
     async def get(self, resource: AnyKind, name: str, namespace: str | None = None) -> Any:
         """Get an object, or None if it does not exist. The namespace defaults to the one that ``apply`` uses.
 
-        Owned and watched kinds are read from the cache, after it has caught up with the operator's own ``apply``.
+        A cached object is read from the cache, after that has caught up with the operator's own ``apply``. Any other
+        is read from the API server.
         """
         resource = resource_type(resource)
         space = self._namespace_for(resource) if namespace is None else namespace
-        informer = self._in.informer_for(resource, space)
+        cache = self._in.cache_for(resource, space)
         key = f"{space}/{name}" if space else name
-        if informer is not None:
+        if cache is not None:
             known = self._in.applied.get((resource, key))
             if known is not None:
-                await informer.wait_for(known[1])
-            return deepcopy(informer.store.get(key))
+                await cache.wait_for(known[1])
+            cached = cache.get(key)
+            if cached is not None or cache.is_complete:
+                return deepcopy(cached)
         return await find(self._in.client, resource, name, space)
 
     async def patch(self, changes: JSONMapping) -> None:
@@ -182,17 +201,18 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
             }
 
     async def delete(self, resource: AnyKind, name: str, namespace: str | None = None) -> None:
-        """Delete an object and its dependents, ignoring NotFound."""
+        """Delete an object and its dependents, if it exists.
+
+        It must be the reconciled object, or one that ``apply`` may change. Any other raises ``NotOwnedError``.
+        """
         resource = resource_type(resource)
         orphans_by_default = (resource.group, resource.plural) in {("batch", "jobs"), ("", "replicationcontrollers")}
         options = DeleteOptions("Background") if orphans_by_default else DEFAULT_DELETE
-        await self._delete(resource, name, self._namespace_for(resource) if namespace is None else namespace, options)
+        space = self._namespace_for(resource) if namespace is None else namespace
+        await self._writer().delete(resource, name, space, options)
 
-    async def _delete(
-        self, resource: ResourceType, name: str, namespace: str, options: DeleteOptions = DEFAULT_DELETE
-    ) -> None:
-        with suppress_status(404):
-            await self._in.client.delete(resource, name, namespace, options=options)
+    def _writer(self, label: str = "") -> OwnerWriter:
+        return OwnerWriter(self._in.client, self._in.name, self._raw, label)
 
     def event(self, kind: EventType, reason: str, message: str) -> None:
         """Record a "Normal" or "Warning" event. After 25 events, an object gets only one every five minutes."""
@@ -208,9 +228,10 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
             for obj in informer.store.by_index("pruned-by", self._raw["metadata"]["uid"]):
                 is_exempt = annotations(obj).get(PRUNE_ANNOTATION) == "false" or deletion_timestamp(obj)
                 if (informer.resource.group_resource, key_of(obj)) not in self._intended and not is_exempt:
-                    metadata = obj["metadata"]
-                    options = DeleteOptions("Background", uid=metadata["uid"])
-                    await self._delete(informer.resource, metadata["name"], metadata.get("namespace", ""), options)
+                    name, space = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+                    options = DeleteOptions("Background", uid=uid(obj))
+                    with suppress_status(404):
+                        await self._in.client.delete(informer.resource, name, space, options=options)
 
     async def write_status(self) -> JSONObject | None:
         """Write status and conditions if they differ from what the object has. Returns the object if it was written.
@@ -268,19 +289,19 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
         self._intended.add((found.group_resource, key))
         intent = orjson.dumps([wanted, adopt], option=orjson.OPT_SORT_KEYS)
         digest = hashlib.blake2b(intent, digest_size=16).digest()
-        informer = self._in.informer_for(found, wanted["metadata"].get("namespace", ""))
-        cached = informer.store.get(key) if informer else None
+        cache = self._in.cache_for(found, wanted["metadata"].get("namespace", ""))
+        cached = cache.get(key) if cache else None
         if cached is not None and self._in.applied.get((found, key)) == (
             digest,
             cached["metadata"].get("resourceVersion"),
         ):
             return deepcopy(cached)
+        writer = self._writer(cache.label if cache else "")
         if adopt:
-            written = await self._in.client.apply(found, wanted, field_manager=self._in.name, force=True)
+            written = await writer.adopt(found, wanted)
         else:
-            applier = OwnerApplier(self._in.client, self._in.name, uid(self._raw))
-            written = await applier.apply(found, wanted, cached, updates=updates)
-        if informer is not None:
+            written = await writer.apply(found, wanted, cached, updates=updates)
+        if cache is not None and cache.receives(written):
             # What ``create_once`` returns need not be what it was given.
             self._in.applied[found, key] = (digest if updates else b"", written["metadata"]["resourceVersion"])
         return written

@@ -4,17 +4,18 @@ import asyncio
 import itertools
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.errors import SextantError, one_sentence
+from sextant._shared.foundation.exposition import Histogram
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import key_of
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client.cache.informer import Deleted, EventHandler, Registration, SharedInformer, last_state
 from sextant._shared.kube.client.controller.predicates import Predicate, always
 from sextant._shared.kube.client.response_status import is_conflict
-from sextant._shared.kube.client.workqueue import LOW_PRIORITY, NORMAL_PRIORITY, ShutDownError, WorkQueue
+from sextant._shared.kube.client.workqueue import LOW_PRIORITY, NORMAL_PRIORITY, RateLimiter, ShutDownError, WorkQueue
 from sextant._shared.wire.http.messages import TransportError
 
 Keys = Iterable[str]
@@ -25,6 +26,7 @@ _KEYS_PER_TURN = 16
 # ``Runner.pace``: from what size on changes are batched, and how many objects a second one key may then read.
 _PACED_FROM_OBJECTS = 200
 _PACED_OBJECTS_PER_SECOND = 2_000
+_SECONDS_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2, 5, 10, 30, 60, 300, 600)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,15 +43,26 @@ class TerminalError(SextantError):
     """
 
 
+class ReconcileTimeoutError(SextantError):
+    """An operator's function has run for longer than its ``timeout``. The reconcile is retried with back-off."""
+
+
 Reconcile = Callable[[str], Awaitable[Result | None]]
 
 
 @dataclass(slots=True)
 class RunnerStats:
-    """A controller's counters since it started."""
+    """A controller's counters since it started. ``reconciled`` includes the reconciles in progress."""
 
     reconciled: int = 0
+    succeeded: int = 0
+    requeued: int = 0
     failed: int = 0
+    """It includes those that have given up, crashed or timed out."""
+    given_up: int = 0
+    crashed: int = 0
+    timed_out: int = 0
+    seconds: Histogram = field(default_factory=lambda: Histogram(_SECONDS_BOUNDS))
 
 
 def own_key(obj: JSONObject) -> Keys:
@@ -77,10 +90,19 @@ def controller_key(kind: str, *, namespaced: bool = True) -> Mapper:
 class Runner:
     """A controller's work queue and workers. Register event sources with ``watch``, then ``run`` it until cancelled."""
 
-    def __init__(self, name: str, reconcile: Reconcile, clock: Clock, *, concurrency: int = 1) -> None:
+    def __init__(
+        self,
+        name: str,
+        reconcile: Reconcile,
+        clock: Clock,
+        *,
+        concurrency: int = 1,
+        rate_limiter: RateLimiter[str] | None = None,
+    ) -> None:
         self.name = name
+        self.concurrency = concurrency
         self.stats = RunnerStats()
-        self.queue: WorkQueue[str] = WorkQueue(clock, name=name)
+        self.queue: WorkQueue[str] = WorkQueue(clock, rate_limiter, name=name)
         self.initial_keys: Keys | None = None
         """If set, ``run`` starts with these keys, and takes all other existing objects as reconciled."""
         self.crashes: dict[str, Exception] = {}
@@ -89,7 +111,6 @@ class Runner:
         self._clock = clock
         self._resting_until: dict[str, float] = {}
         self._reconcile = reconcile
-        self._concurrency = concurrency
         self._registrations: list[Registration] = []
         self._logger = logging.getLogger(f"sextant.controller.{name}")
 
@@ -155,7 +176,7 @@ class Runner:
         self.enqueue_all(self.initial_keys or ())
         async with asyncio.TaskGroup() as group:
             group.create_task(self.queue.run(), name=f"{self.name}.delays")
-            for number in range(self._concurrency):
+            for number in range(self.concurrency):
                 group.create_task(self._work(), name=f"{self.name}.worker-{number}")
 
     async def _work(self) -> None:
@@ -181,24 +202,32 @@ class Runner:
             del self._resting_until[key]
         self.stats.reconciled += 1
         self.crashes.pop(key, None)
+        began = self._clock.monotonic()
         try:
             result = await self._reconcile(key)
         except TerminalError as exc:
             self.stats.failed += 1
+            self.stats.given_up += 1
             self.queue.forget(key)
             self._logger.error("giving up: %s", one_sentence(exc), extra={"key": key})  # noqa: TRY400 - no bug: no trace
         except (StatusError, TransportError, TimeoutError, SextantError) as exc:
             # The server's refusals are daily life here: a stale cache, a conflict, a namespace that is going away.
             self.stats.failed += 1
+            self.stats.timed_out += isinstance(exc, ReconcileTimeoutError)
             level = logging.DEBUG if is_conflict(exc) else logging.INFO
             self._logger.log(level, "trying again: %s", one_sentence(exc), extra={"key": key})
             self.queue.add_rate_limited(key)
         except Exception as exc:
             self.stats.failed += 1
+            self.stats.crashed += 1
             self.crashes[key] = exc
             self._logger.exception("reconcile failed, trying again", extra={"key": key})
             self.queue.add_rate_limited(key)
         else:
             self.queue.forget(key)
             if result is not None and result.after > 0:
+                self.stats.requeued += 1
                 self.queue.add_after(key, result.after)
+            else:
+                self.stats.succeeded += 1
+        self.stats.seconds.observe(self._clock.monotonic() - began)

@@ -17,9 +17,10 @@ from sextant._shared.foundation.files.scratch import scratch_directory
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.meta import rfc3339
 from sextant._shared.kube.apimachinery.status import StatusError, suppress_status
+from sextant._shared.kube.client.controller.metrics import measured_webhook
 from sextant._shared.kube.client.controller.webhooks import certificates
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS, Webhooks
-from sextant._shared.kube.client.controller.webhooks.handlers import convert
+from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, convert
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
 from sextant._shared.kube.client.response_status import is_conflict
@@ -188,6 +189,10 @@ class WebhookServer:
         hook = next((hook for hook in self._webhooks.hooks if hook.path == path), None)
         if request.method != "POST" or (hook is None and request.path != "/convert"):
             return not_found()
+        return await measured_webhook(path, self._answer(request, hook), self._client.clock)
+
+    async def _answer(self, request: Request, hook: AdmissionHook | None) -> Response:
+        """Answer an admission review or, without a ``hook``, a conversion review."""
         try:
             review = msgspec.json.decode(await request.body(_MAX_REVIEW_BYTES), type=_Review)
         except (msgspec.DecodeError, RecursionError) as error:
