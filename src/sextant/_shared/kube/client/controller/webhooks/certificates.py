@@ -4,11 +4,14 @@ The Secret holds the previous, the serving and the next self-signed certificate,
 shifts them by one, so neither a replica nor an API server that has not seen it yet fails a handshake.
 """
 
+import base64
 import secrets
 from datetime import timedelta
 
 from cryptography import x509
 
+from sextant._shared.kube.client.resources import SECRETS
+from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.wire.selfsigned import self_signed
 
 VALID = timedelta(days=365)
@@ -29,6 +32,22 @@ def rotated(data: dict[str, bytes], host: str, now: float) -> dict[str, bytes]:
         shifted = (data["next.crt"], data["next.key"], *issue(host, now))
         data = {"previous.crt": data["tls.crt"], **dict(zip(_MEMBERS, shifted, strict=True))}
     return data
+
+
+async def shared(client: RestClient, service: str, namespace: str) -> dict[str, bytes]:
+    """Return the data of the Secret that is named after a Service, once it is rotated as far as is due.
+
+    Raises:
+        StatusError: among others, a conflict with another replica.
+
+    """
+    secret = await client.get(SECRETS, service, namespace)
+    present = {key: base64.b64decode(value) for key, value in (secret.get("data") or {}).items()}
+    wanted = rotated(present, f"{service}.{namespace}.svc", client.clock.now())
+    if wanted != present:
+        data = {key: base64.b64encode(value).decode() for key, value in wanted.items()}
+        await client.update(SECRETS, {**secret, "data": data})
+    return wanted
 
 
 def bundle(data: dict[str, bytes]) -> bytes:
