@@ -30,9 +30,11 @@ from sextant._systems.kubernetes.scheduler.config.file import (
 from sextant._systems.kubernetes.scheduler.config.settings import SchedulerConfig
 from sextant._systems.kubernetes.scheduler.program.standalone import StandaloneConfig
 
+SECURE_PORT = 10259
+
 
 def _parser() -> argparse.ArgumentParser:
-    parser = component_parser("kube-scheduler", secure_port=10259)
+    parser = component_parser("kube-scheduler", secure_port=SECURE_PORT)
     flag = parser.add_argument
     flag("--config", type=Path, metavar="FILE", help="a KubeSchedulerConfiguration")
     flag("--write-config-to", type=Path, metavar="FILE", help="write the configuration and exit")
