@@ -203,7 +203,7 @@ def test_both_distributions_share_an_environment(checkout, tmp_path):
 
     files = client_wheel.contents(ROOT / "src/sextant") | {"sextant/__init__.py": b'__version__ = "0.1"'}
     output(*install, client_wheel.write_wheel(tmp_path, "0.1", files, {}))
-    for words in ([command, "--version"], [python, "-c", "import sextant.testing"]):
+    for words in ([command, "--version"], [python, "-c", "import sextant.testing.rules"]):
         assert "install the same version of both" in run(*words).stderr
     output(*install, "--force-reinstall", "--no-deps", whole)
     assert sextant.__version__ in output(command, "--version")

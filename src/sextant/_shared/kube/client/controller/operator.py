@@ -25,6 +25,7 @@ from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.registry import Factory
+from sextant._shared.kube.apimachinery.admission import AdmissionRule
 from sextant._shared.kube.apimachinery.validation import qualified_name
 from sextant._shared.kube.client.cache.factory import InformerFactory
 from sextant._shared.kube.client.cache.informer import EventHandler
@@ -54,7 +55,7 @@ from sextant._shared.kube.client.controller.reconciliation import AnyKind, Conte
 from sextant._shared.kube.client.controller.runner import Keys, Result, Runner
 from sextant._shared.kube.client.controller.staging import Staging
 from sextant._shared.kube.client.controller.time_limits import TIMEOUT_SECONDS, TimedCalls
-from sextant._shared.kube.client.controller.webhooks import registration
+from sextant._shared.kube.client.controller.webhooks import admission_rules, registration
 from sextant._shared.kube.client.controller.webhooks.configuration import Webhooks
 from sextant._shared.kube.client.controller.webhooks.local_conversion import local_conversion
 from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions, WebhookServer
@@ -451,6 +452,16 @@ class Operator:
             return function
 
         return register
+
+    def add_rule(
+        self, rule: Factory[Any, AdmissionRule], *, settings: JSONObject | None = None, reads: Sequence[str] = ()
+    ) -> None:
+        """Serve an ``@admission_rule`` as webhooks, with ``settings`` as its ``review.config``.
+
+        ``reads`` are the resources that it gets from ``review.objects``, such as ``deployments.apps``.
+        """
+        admission_rules.add_rule(self._webhooks, rule, settings or {})
+        self._rules = [*self._rules, *admission_rules.reading_rules(reads)]
 
     def converter[G: Callable[[Any], None]](
         self, source: type[CustomResource[Any, Any]], target: type[CustomResource[Any, Any]]

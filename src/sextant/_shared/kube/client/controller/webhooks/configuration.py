@@ -76,6 +76,7 @@ class Webhooks:
             "failurePolicy": hook.failure_policy,
             "clientConfig": _at(target, hook.path),
             "rules": [{**rule, "operations": list(hook.operations)}],
+            **hook.further_fields,
         }
         if hook.object_selector:
             webhook["objectSelector"] = hook.object_selector
@@ -83,17 +84,19 @@ class Webhooks:
             webhook["namespaceSelector"] = {"matchLabels": {"kubernetes.io/metadata.name": watched_namespace}}
         if "service" in target and resource.namespaced and resource.group in {"", "apps", "discovery.k8s.io"}:
             # Otherwise the operator's own pods could not be created or deleted while it is down.
-            is_own = (
-                f"request.namespace == '{target['service']['namespace']}'"
-                f" && (object != null ? {self._is_own('object')} : oldObject != null && {self._is_own('oldObject')})"
-            )
+            is_own = f"object != null ? {self._is_own('object')} : oldObject != null && {self._is_own('oldObject')}"
+            if resource.plural in ("pods/binding", "pods/*"):  # a Binding lacks its pod's labels
+                is_binding = "has(request.subResource) && request.subResource == 'binding'"
+                is_own = f"({is_own}) || {is_binding} && request.name.startsWith('{self.name}-')"
+            is_own = f"request.namespace == '{target['service']['namespace']}' && ({is_own})"
             webhook["matchConditions"] = [{"name": "not-the-operator-itself", "expression": f"!({is_own})"}]
         return webhook
 
     def _is_own(self, variable: str) -> str:
         """Return the CEL test of whether the object in ``variable`` has the operator's label."""
         labels = f"{variable}.metadata.labels"
-        return f"has({labels}) && '{NAME_LABEL}' in {labels} && {labels}['{NAME_LABEL}'] == '{self.name}'"
+        has_labels = f"has({variable}.metadata) && has({labels})"  # the options of an exec have no metadata
+        return f"{has_labels} && '{NAME_LABEL}' in {labels} && {labels}['{NAME_LABEL}'] == '{self.name}'"
 
 
 def _at(target: JSONObject, path: str) -> JSONObject:

@@ -51,6 +51,11 @@ class AdmissionHook:
         """The URL path, which stays the same when other functions or versions of the kind come and go."""
         return f"/{'mutate' if self.is_mutating else 'validate'}/{self.resource.kind.lower()}/{self.name}"
 
+    @property
+    def further_fields(self) -> JSONObject:
+        """The fields of its entry in a webhook configuration that most functions leave at their defaults."""
+        return {}
+
     async def review(self, asked: JSONObject, client: RestClient, converters: Sequence[Converter] = ()) -> JSONObject:
         """Return the response to an AdmissionReview's request. Errors other than DeniedError propagate.
 

@@ -28,8 +28,7 @@ def admission(
     known = ("CREATE", "UPDATE") if is_mutating else ("CREATE", "UPDATE", "DELETE")
     if not operations or not set(operations) <= set(known) or policy not in ("Fail", "Ignore"):
         raise ValueError(f"operations are of {known}, failure_policy Fail or Ignore: got {operations!r}, {policy!r}")
-    if problems := dns1123_subdomain(webhooks.name):
-        raise ValueError(f"the operator's name {webhooks.name!r} becomes part of its webhooks' names: {problems[0]}")
+    check_operator_name(webhooks)
     resource = resource_type(kind)
     if not isinstance(kind, ResourceType):
         webhooks.kinds.append(definition_of(kind))
@@ -40,6 +39,11 @@ def admission(
         webhooks.hooks.append(AdmissionHook(name, resource, function, is_mutating, tuple(operations), policy, *filters))
 
     return add
+
+
+def check_operator_name(webhooks: Webhooks) -> None:
+    if problems := dns1123_subdomain(webhooks.name):
+        raise ValueError(f"the operator's name {webhooks.name!r} becomes part of its webhooks' names: {problems[0]}")
 
 
 def _name(function: Callable[..., Any], taken: set[str]) -> str:

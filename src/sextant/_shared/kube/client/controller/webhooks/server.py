@@ -22,7 +22,7 @@ from sextant._shared.kube.client.controller.webhooks import certificates
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS, Webhooks
 from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, convert
 from sextant._shared.kube.client.lookup import find
-from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
+from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant._shared.kube.client.response_status import is_conflict
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.kube.client.retries import retrying
@@ -151,7 +151,7 @@ class WebhookServer:
             return
         while True:
             try:
-                data = await self._shared_certificates()
+                data = await certificates.shared(self._client, self._webhooks.service, self._options.namespace)
                 await self._publish(certificates.bundle(data))
             except StatusError as error:
                 if not is_conflict(error):  # another replica was quicker
@@ -159,16 +159,6 @@ class WebhookServer:
             else:
                 write_if_changed(self._file, data["tls.crt"] + data["tls.key"])
                 return
-
-    async def _shared_certificates(self) -> dict[str, bytes]:
-        name, namespace = self._webhooks.service, self._options.namespace
-        secret = await self._client.get(SECRETS, name, namespace)
-        present = {key: base64.b64decode(value) for key, value in (secret.get("data") or {}).items()}
-        wanted = certificates.rotated(present, f"{name}.{namespace}.svc", self._client.clock.now())
-        if wanted != present:
-            data = {key: base64.b64encode(value).decode() for key, value in wanted.items()}
-            await self._client.update(SECRETS, {**secret, "data": data})
-        return wanted
 
     async def _publish(self, trusted: bytes) -> None:
         bundle = self.target["caBundle"] = base64.b64encode(trusted).decode()
