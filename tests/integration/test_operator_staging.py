@@ -117,6 +117,20 @@ async def test_what_is_new_waits_for_the_old_pods_and_goes_before_they_return(ro
         assert {entry["apiVersion"] for entry in managers} == {"example.com/v1"}
 
 
+async def test_a_version_is_also_withdrawn_from_an_object_that_a_webhook_would_refuse(rollouts):
+    async with rollouts.started(0):
+        name = (await rollouts.admin.create(OLD, disk(size=500), "default"))["metadata"]["name"]
+    await rollouts.remove_pod(0)
+    await rollouts.route_to(2)
+    async with rollouts.started(2):
+        await rollouts.admin.patch(NEW, name, {"status": {"release": 2}}, "default", subresource="status")
+        with pytest.raises(StatusError, match="too large"):
+            await rollouts.admin.patch(OLD, name, {"metadata": {"managedFields": [{}]}}, "default")
+        async with rollouts.started(1):
+            managers = (await rollouts.admin.get(OLD, name, "default"))["metadata"]["managedFields"]
+    assert {entry["apiVersion"] for entry in managers} == {"example.com/v1"}
+
+
 async def test_a_rollout_without_a_running_pod_changes_nothing_and_an_old_replica_may_restart(rollouts):
     async with rollouts.started(1):
         await rollouts.apply(2)

@@ -15,7 +15,7 @@ from sextant._shared.kube.client.controller.custom import CustomResource, crd
 from sextant._shared.kube.client.controller.operator import Operator, install_definitions
 from sextant._shared.kube.client.controller.webhooks import certificates, server
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
-from sextant._shared.kube.client.controller.webhooks.handlers import DeniedError
+from sextant._shared.kube.client.controller.webhooks.handlers import DeniedError, convert
 from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.kubeconfig import ClientConfig
@@ -173,6 +173,12 @@ def test_a_rotation_serves_only_what_was_trusted_before_and_keeps_trusting_what_
         assert x509.load_pem_x509_certificate(data["tls.crt"]).not_valid_after_utc.timestamp() > now + 30 * 86400
         served.add(data["tls.crt"])
     assert len(served) > 5
+
+
+def test_a_converter_that_counts_on_a_field_is_told_of_partial_objects():
+    part = {"apiVersion": "example.com/v1", "kind": "Disk", "metadata": {}}
+    with pytest.raises(ValueError, match="needs the field 'spec', but server-side apply also has parts"):
+        convert(disks()._webhooks.converters, {"objects": [part], "desiredAPIVersion": "example.com/v2"})
 
 
 def test_mistakes_in_versions_are_reported():

@@ -57,11 +57,13 @@ def release(number):
 def add_second_release(app):
     @app.converter(OldDisk, Disk)
     def upgrade(disk):
-        disk["spec"]["gigabytes"] = disk["spec"].pop("size")
+        if "size" in disk.get("spec", {}):
+            disk["spec"]["gigabytes"] = disk["spec"].pop("size")
 
     @app.converter(Disk, OldDisk)
     def downgrade(disk):
-        disk["spec"]["size"] = disk["spec"].pop("gigabytes")
+        if "gigabytes" in disk.get("spec", {}):
+            disk["spec"]["size"] = disk["spec"].pop("gigabytes")
 
     @app.validator(Disk)
     async def no_zero(disk, _request):

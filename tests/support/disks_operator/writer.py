@@ -14,13 +14,13 @@ OLD, NEW = (ResourceType("example.com", version, "disks", "Disk") for version in
 async def main():
     client = connect(load_client_config(None), user_agent="writer")
 
-    async def apply(subject, resource, expected_error="", **fields):
+    async def apply(subject, resource, expected_code=None, **fields):
         metadata = {"name": subject, "namespace": "default", "labels": {"disks": "yes"}}
         obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **fields}
         try:
             await client.apply(resource, obj, field_manager="writer", force=True)
         except StatusError as error:
-            print(subject, "refused" if expected_error and expected_error in str(error) else repr(error), flush=True)  # noqa: T201
+            print(subject, "refused" if error.code == expected_code else repr(error), flush=True)  # noqa: T201
         else:
             print(subject, "ok", flush=True)  # noqa: T201
 
@@ -28,9 +28,9 @@ async def main():
         size = count % 50 + 1
         await apply("old", OLD, spec={"size": size})
         await apply("settings", CONFIGMAPS, data={"count": str(count)})
-        await apply("huge", OLD, "too large", spec={"size": 500 + size})
-        await apply("new", NEW, "could not find the requested resource", spec={"gigabytes": size})
-        await client.clock.sleep(0.1)
+        await apply("huge", OLD, 403, spec={"size": 500 + size})
+        await apply("new", NEW, 404, spec={"gigabytes": size})
+        await client.clock.sleep(0.2)
 
 
 if __name__ == "__main__":

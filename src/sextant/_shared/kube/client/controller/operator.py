@@ -533,7 +533,7 @@ class Operator:
                 await self.install(client)
             staging = Staging(self._blueprint(), client, webhooks, server) if webhooks.revision else None
             if staging:
-                await stack.enter_async_context(running({"staging": staging}, clock=client.clock))
+                await enter("preparing the rollout", lambda: running({"staging": staging}, clock=client.clock))
             self._health.is_ready = True
             stack.callback(setattr, self._health, "is_ready", False)
             yield staging

@@ -28,13 +28,11 @@ from sextant._shared.kube.client.controller.webhooks.server import WebhookOption
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import CLUSTERROLES, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant._shared.kube.client.rest import RestClient, Selection
-from sextant._shared.kube.client.retries import retrying
 from sextant._shared.kube.client.shipping.program import NAME_LABEL
 
 WAITING_SECONDS = 1.0
 """How often a replica looks whether the rollout has ended."""
 REPAIR_SECONDS = 10.0
-_START_SECONDS = 50.0
 logger = logging.getLogger("sextant.operator")
 
 
@@ -58,18 +56,15 @@ class Staging:
         """Set once the cluster has this release's CRDs. Before, it would drop new fields that a reconciler writes."""
 
     async def start(self, host: Host) -> None:
-        await retrying("preparing the rollout", self._prepare, self._client.clock, _START_SECONDS)
-        host.spawn(self._follow(), name="staging")
-
-    async def stop(self) -> None:
-        """Leave all in place for the other replicas."""
-
-    async def _prepare(self) -> None:
         await withdrawal.withdraw(self._client, self._blueprint, self._server)
         await self._publish_if_alone()
         if not self._is_published:
             logger.info("new CRD versions and webhooks wait until the pods of other revisions are gone")
             await withdrawal.settle(self._client)  # another new replica may have withdrawn something just now
+        host.spawn(self._follow(), name="staging")
+
+    async def stop(self) -> None:
+        """Leave all in place for the other replicas."""
 
     async def _follow(self) -> None:
         def pause() -> float:

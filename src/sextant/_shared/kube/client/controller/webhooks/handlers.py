@@ -96,6 +96,14 @@ class AdmissionHook:
         return response
 
 
+def changes_only_managed_fields(asked: JSONObject) -> bool:
+    """Whether an AdmissionReview's request is an update of ``metadata.managedFields`` and nothing else."""
+    if asked.get("operation") != "UPDATE":
+        return False
+    paths = [operation["path"] for operation in json_patch(asked["oldObject"], asked["object"])]
+    return paths == ["/metadata/managedFields"]
+
+
 def json_patch(old: JSONObject, new: JSONObject, pointer: str = "") -> Iterator[JSONObject]:
     """Yield the JSON Patch operations that turn ``old`` into ``new``. A changed list is replaced as a whole."""
     for key in {**old, **new}:
@@ -146,7 +154,14 @@ def convert(converters: Sequence[Converter], asked: JSONObject) -> JSONObject:
 def _converted(converters: Sequence[Converter], obj: JSONObject, api_version: str) -> JSONObject:
     """Change an object into another version in place, and return it."""
     for step in conversion_path(converters, obj["kind"], obj["apiVersion"], api_version):
-        if step.function(obj) is not None:
+        try:
+            result = step.function(obj)
+        except KeyError as error:
+            raise ValueError(
+                f"the converter to {step.target.api_version} needs the field {error}, but server-side apply also has "
+                "parts of objects converted: convert each field only if it is there"
+            ) from error
+        if result is not None:
             raise TypeError(f"{step.function!r} must change the object in place, and return None")
         obj["apiVersion"] = step.target.api_version
     return obj

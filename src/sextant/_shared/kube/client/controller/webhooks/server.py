@@ -20,12 +20,11 @@ from sextant._shared.kube.apimachinery.status import StatusError, suppress_statu
 from sextant._shared.kube.client.controller.metrics import measured_webhook
 from sextant._shared.kube.client.controller.webhooks import certificates
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS, Webhooks
-from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, convert
+from sextant._shared.kube.client.controller.webhooks.handlers import AdmissionHook, changes_only_managed_fields, convert
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant._shared.kube.client.response_status import is_conflict
 from sextant._shared.kube.client.rest import RestClient
-from sextant._shared.kube.client.retries import retrying
 from sextant._shared.kube.kinds.webhook_expiry import EXPIRES_AT, LIFETIME_SECONDS
 from sextant._shared.wire.http.host_guard import DEFAULT_GUARD
 from sextant._shared.wire.http.messages import Request, Response
@@ -37,7 +36,6 @@ from sextant._shared.wire.urls import join_host_port
 
 SYNC_SECONDS = 10.0
 DRAIN_SECONDS = 5.0
-_START_SECONDS = 50.0
 _MAX_REVIEW_BYTES = 64 << 20  # a conversion carries a whole list
 logger = logging.getLogger("sextant.operator")
 
@@ -91,7 +89,7 @@ class WebhookServer:
             tls = ServerTLS(str(self._file), str(self._file))
         if options.namespace:
             self.target = self._webhooks.in_cluster(options.namespace)
-            await retrying("preparing the webhook certificates", self.sync_certificates, host.clock, _START_SECONDS)
+            await self.sync_certificates()
         else:
             certificate, key = certificates.issue(options.host, host.clock.now(), 10 * certificates.VALID)
             write_if_changed(self._file, certificate + key)
@@ -181,6 +179,14 @@ class WebhookServer:
             return not_found()
         return await measured_webhook(path, self._answer(request, hook), self._client.clock)
 
+    async def _review(self, hook: AdmissionHook, asked: JSONObject) -> JSONObject:
+        """Ask the function, unless a replica withdraws a version: that must reach objects which are invalid by now."""
+        account = f"system:serviceaccount:{self._options.namespace}:{self._webhooks.name}"
+        is_replica = self._options.revision and (asked.get("userInfo") or {}).get("username") == account
+        if is_replica and changes_only_managed_fields(asked):
+            return {"allowed": True}
+        return await hook.review(asked, self._client, self._webhooks.converters)
+
     async def _answer(self, request: Request, hook: AdmissionHook | None) -> Response:
         """Answer an admission review or, without a ``hook``, a conversion review."""
         try:
@@ -188,9 +194,8 @@ class WebhookServer:
         except (msgspec.DecodeError, RecursionError) as error:
             return text_page(400, f"not a review: {error}")
         asked = review.request
-        converters = self._webhooks.converters
         try:
-            response = await hook.review(asked, self._client, converters) if hook else convert(converters, asked)
+            response = await self._review(hook, asked) if hook else convert(self._webhooks.converters, asked)
         except Exception as error:  # the API server applies the failure policy
             logger.exception("webhook %s failed: %r", request.path, error)  # noqa: TRY401 - a test's report has no trace
             return text_page(500, f"{type(error).__name__}: {error}")
