@@ -20,6 +20,7 @@ LONG_PAGES = {
     "docs/how-to/operate-the-store.md",
     "docs/how-to/plan-a-gitops-commit.md",
     "docs/how-to/program-the-mesh.md",
+    "docs/how-to/release-an-operator.md",
     "docs/how-to/run-an-application.md",
     "docs/how-to/save-and-restore-snapshots.md",
     "docs/how-to/serve-models.md",

@@ -2,9 +2,9 @@
 
 KIND is ``cluster`` (the control plane and a node; needs root, runc and a network namespace of its own), ``stack`` (the
 same with all default systems, as after ``make up``), ``api`` (the control plane alone), ``programs`` (nothing but what
-the page starts), or the same with more: ``go`` (Go and its module proxy), ``etcd`` (the real one) or ``runtime`` (what
-a node needs). With ``simulated``, the shell runs under ``sextant test``. ``kubectl`` and ``ctr`` need that program,
-``lan`` gives the machine the address 192.0.2.1, and ``ports`` are programs on well-known ports.
+the page starts), or the same with more: ``go`` (Go and its module proxy), ``etcd`` (the real one), ``helm`` or
+``runtime`` (what a node needs). With ``simulated``, the shell runs under ``sextant test``. ``kubectl`` and ``ctr`` need
+that program, ``lan`` gives the machine the address 192.0.2.1, and ``ports`` are programs on well-known ports.
 
 A page with ``<!-- continues: docs/PAGE.md -->`` goes on in that page's shell and cluster, and is part of its test.
 Three comments at the end of a command tell the test what they tell the reader:
@@ -104,7 +104,7 @@ class Demo:
 
     @property
     def needs_cluster(self) -> bool:
-        return not self.kinds <= {"programs", "go", "etcd", "runtime", "simulated", "ports"}
+        return not self.kinds <= {"programs", "go", "etcd", "runtime", "simulated", "ports", "helm"}
 
     @property
     def timeout_seconds(self) -> int:
@@ -182,7 +182,7 @@ def assert_shown(how_to: str, command: str, output: str) -> None:
 
 def missing_for(demo: Demo) -> str:
     """Why the demonstration cannot run here; empty if it can."""
-    for program in demo.kinds & {"ctr", "kubectl", "go", "etcd"}:
+    for program in demo.kinds & {"ctr", "kubectl", "go", "etcd", "helm"}:
         if not shutil.which(program):
             return f"{program} is not installed"
     if "ports" in demo.kinds and why_unprivileged():  # well-known ports need a network of their own

@@ -52,6 +52,7 @@ def test_pipx_injects(prefix):
     assert extras.how_to_install("aws,docker") == "run pipx inject sextant-cloud 'botocore>=1.40' 'docker>=7.1'"
 
 
+@pytest.mark.slow
 def test_a_new_operators_tests_are_run_in_the_tools_environment(prefix, tmp_path, monkeypatch):
     (prefix / "pipx_metadata.json").write_text("{}")
     monkeypatch.setitem(sys.modules, "pytest", None)
