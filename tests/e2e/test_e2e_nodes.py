@@ -154,7 +154,8 @@ def test_three_nodes_on_one_machine(machine_and_lan, tmp_path):
 
     succeed(machine, "down")
     assert "node box-2 cannot be removed" in machine.sextant("up", "--detach", "--nodes", "1").err
-    assert "node box-3 is removed" in succeed(machine, "up", "--detach", "--nodes", "2")
+    assert "add --yes" in machine.sextant("up", "--detach", "--nodes", "2").err
+    assert "node box-3 is removed" in succeed(machine, "up", "--detach", "--nodes", "2", "--yes")
     assert kubectl.path("nodes", "{.items[*].metadata.name}").split() == NODES[:2]
     assert [path.name for path in (machine.data_dir / "nodes").iterdir()] == ["2"]
     succeed(machine, "down")

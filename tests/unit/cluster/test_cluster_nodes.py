@@ -15,8 +15,8 @@ from sextant._cluster.bundled.node_role import CONTROL_PLANE_LABEL
 from sextant._cluster.layout import Layout
 from sextant._cluster.nodes.members import further_nodes, plan_nodes, stored_nodes, write_node
 from sextant._cluster.nodes.relays import relayed_addresses
-from sextant._cluster.settings import ClusterSettings, SupervisorLock, save_settings
-from sextant._cluster.supervision import backups, node_setup
+from sextant._cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
+from sextant._cluster.supervision import backups, node_setup, preflight, startup
 from sextant._cluster.supervision.further_nodes import remove_directory
 from sextant._cluster.supervision.process_status import Phase, load_states
 from sextant._cluster.supervision.supervisor import ProcessSpec, Supervisor
@@ -28,6 +28,7 @@ from sextant._shared.kube.client.kubeconfig import load_file
 from sextant._systems.kubernetes.node.net.routes import Route
 from sextant._tools.cli.commands.down import down
 from sextant._tools.cli.commands.node import node as node_command
+from sextant._tools.cli.commands.up import up
 from tests.support.cli_runner import CliRunner
 
 THREE = ClusterSettings(node_name="box", nodes=3)
@@ -107,6 +108,17 @@ def test_a_node_with_host_path_data_is_not_removed(layout, refusal, file, conten
     assert refusal(layout, nodes=2) == ""
     message = refusal(layout, nodes=1)
     assert "box-2 cannot be removed, since pods have data in its own /var/lib/db" in message if is_kept else not message
+
+
+@pytest.mark.parametrize(("saved", "flags", "nodes"), [(3, [], 3), (3, ["--yes"], 1), (1, [], 1)])
+def test_fewer_nodes_need_consent_once(layout, monkeypatch, saved, flags, nodes):
+    save_settings(layout, replace(THREE, nodes=saved))
+    monkeypatch.setattr(preflight, "require_ports", lambda *_: None)
+    monkeypatch.setattr(startup, "start_detached", lambda *_: 0)
+    words = ["--detach", "--only", "control-plane", "--nodes", "1", "--data-dir", str(layout.root), *flags]
+    result = CliRunner().invoke(up, words, input="y\n")
+    assert (result.exit_code, load_settings(layout).nodes) == (0 if nodes == 1 else 2, nodes), result.output
+    assert ("box-2, box-3 may be deleted, with the emptyDirs" in result.output) == (nodes == 3)
 
 
 def test_each_node_has_its_own_identity_and_cgroup_and_the_clusters_files(layout):

@@ -11,6 +11,7 @@ from sextant._cluster.nodes.members import FurtherNode, plan_nodes, stored_nodes
 from sextant._cluster.settings import ClusterSettings, lock_holder
 from sextant._cluster.supervision.node_resources import has_running_pods
 from sextant._cluster.systems import CONTROL_PLANE
+from sextant._shared.foundation.consent import require_consent
 from sextant._shared.foundation.files import presence
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import find_program
@@ -34,6 +35,13 @@ def require_nodes(layout: Layout, settings: ClusterSettings, *, is_asked: bool) 
     if cause := obstacle(layout, settings) or _plan_problem(layout, settings):
         remedy = "" if is_asked else "; --nodes 1 removes the further nodes"
         raise CommandError(f"--nodes {settings.nodes}: {cause}{remedy}")
+
+
+def require_consent_to_remove(layout: Layout, last: ClusterSettings, settings: ClusterSettings, *, yes: bool) -> None:
+    """Ask before ``settings`` remove nodes. Those that the ``last`` settings have dropped were agreed to already."""
+    if names := ", ".join(node.name for node in surplus_nodes(layout, settings) if node.number <= last.nodes):
+        loss = "the emptyDirs, other files and logs of the pods there"
+        require_consent(f"Delete {names}, with {loss}?", yes=yes, subject=f"{names} may be deleted, with {loss}")
 
 
 def obstacle(layout: Layout, settings: ClusterSettings) -> str:

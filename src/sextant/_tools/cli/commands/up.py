@@ -21,6 +21,7 @@ from sextant._cluster.settings import (
     supervisor_pid,
 )
 from sextant._shared.kube.kinds.versions.release import NEWEST
+from sextant._tools.cli.conventions.consent import yes_option
 from sextant._tools.cli.data_dir import data_dir_option
 from sextant._tools.cli.kubernetes_version import kubernetes_version_option
 from sextant._tools.cli.linux_only import is_linux, way_to_linux
@@ -155,6 +156,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     is_flag=True,
     help="Install missing system programs first (Debian-like systems, as root).",
 )
+@yes_option
 @click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = False, **choices: Any) -> int:
     """Start the cluster on this machine. Settings default to those of the previous start.
@@ -180,6 +182,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
         click.echo(f"warning: containers need Linux: for a node, run this in {way_to_linux()}", err=True)
     layout = Layout(data_dir.absolute())
     is_restart = choices.pop("restart", False)
+    yes = choices.pop("yes", False)
     allowed_users = choices.pop("allowed_users", ())
     if supervise and not layout.restore_journal.exists():
         startup.require_settings(layout)
@@ -205,7 +208,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     if not is_converting and (pid := supervisor_pid(layout)) is not None:
         click.echo(f"the cluster in {layout.root} is running already (process {pid})", err=True)
         return _change_running(layout, choices, has_etcd=has_etcd, is_restart=is_restart)
-    settings = _prepare_start(layout, last, choices, has_etcd=has_etcd, is_converting=is_converting)
+    settings = _prepare_start(layout, last, choices, has_etcd=has_etcd, is_converting=is_converting, yes=yes)
     return (startup.start_detached if detach else startup.supervise)(layout, settings)
 
 
@@ -218,19 +221,21 @@ def _install_programs(*, has_etcd: bool) -> None:
 
 
 def _prepare_start(
-    layout: Layout, last: ClusterSettings, choices: dict[str, Any], *, has_etcd: bool, is_converting: bool
+    layout: Layout, last: ClusterSettings, choices: dict[str, Any], *, has_etcd: bool, is_converting: bool, yes: bool
 ) -> ClusterSettings:
     """Stop what is in the way of a new supervisor, and return its settings, checked and saved."""
     from sextant._cluster.defaults.config_files import write_default_retention
     from sextant._cluster.shutdown import stop_supervisor
     from sextant._cluster.supervision import preflight
     from sextant._cluster.supervision.host_checks import warn_of_host_conflicts
+    from sextant._cluster.supervision.node_setup import require_consent_to_remove
     from sextant._cluster.supervision.orphans import stop_leftovers
     from sextant._cluster.upgrade.restart import adopt_settings
 
     for part in stop_leftovers(layout):
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     settings = _checked_settings(layout, last, choices, has_etcd=has_etcd)
+    require_consent_to_remove(layout, last, settings, yes=yes)
     if is_converting and (pid := supervisor_pid(layout)) is not None:
         click.echo("the cluster's systems are restarted on etcd; its pods keep running", err=True)
         stop_supervisor(layout, pid)
