@@ -57,7 +57,7 @@ async def deploy_operator(client, said):
 async def test_the_operator_runs_until_it_has_finalized_its_objects(client):
     said = []
     deployer = await deploy_operator(client, said)
-    pruning = asyncio.create_task(deployer.prune([], everywhere=True))
+    pruning = asyncio.create_task(deployer.prune([], everywhere=True, volumes=True))
 
     async def is_ending():
         return "deletionTimestamp" in (await client.get(GREETINGS, "world", "default"))["metadata"]
@@ -75,7 +75,7 @@ async def test_an_object_that_stays_is_not_called_deleted_and_keeps_its_operator
     said = []
     deployer = await deploy_operator(client, said)
     with pytest.raises(DevError, match=r"greeting/world is not deleted: .*example\.test/cleanup"):
-        await deployer.prune([], everywhere=True)
+        await deployer.prune([], everywhere=True, volumes=True)
     assert (said, bool(await find(client, DEPLOYMENTS, "operator", "default"))) == ([], True)
     assert list(await deployer.remove_holders(volumes=True)) == [DEFINITION]
 
@@ -149,16 +149,34 @@ def causes(outcome):
     return sorted(deleted), {name: reason.cause for name, reason in spared.items()}
 
 
-async def test_a_cluster_wide_custom_object_goes_only_with_the_volumes(client):
-    await deploy(client, "cloud", definition_of("Bucket", "Cluster"))
-    await deploy(client, "shop", obj("example.test/v1", "Bucket", "photos"), reader())
-    deployer, applied = await deploy(client, "shop", obj("example.test/v1", "Bucket", "pictures"))
+@pytest.mark.parametrize("scope", ["Cluster", "Namespaced"])
+async def test_a_custom_object_goes_only_with_the_volumes(client, scope):
+    await deploy(client, "cloud", definition_of("Bucket", scope))
+    await deploy(client, "shop", obj("example.test/v1", "Bucket", "photos", namespace="default"), reader())
+    deployer, applied = await deploy(client, "shop", obj("example.test/v1", "Bucket", "pictures", namespace="default"))
     outcome = await deployer.prune(applied, everywhere=False)
     assert causes(outcome) == (["clusterrole/reader"], {"bucket/photos": "it may hold data"})
     assert list((await deployer.prune([], everywhere=True))[1]) == ["bucket/photos", "bucket/pictures"]
     assert await deployer.remove_holders(volumes=False) == {}
     deleted, spared = await deployer.prune([], everywhere=True, volumes=True)
     assert ({"bucket/photos", "bucket/pictures"} <= set(deleted), spared) == (True, {})
+
+
+async def test_a_rollback_keeps_a_new_custom_object(client, caplog):
+    await deploy(client, "cloud", definition_of("Greeting", "Namespaced"))
+    deployer, applied = await deploy(client, "shop", obj("example.test/v1", "Greeting", "world", namespace="default"))
+    assert not await deployer.roll_back(applied)
+    assert "greeting/world is not rolled back: it may hold data" in caplog.text
+    assert await find(client, GREETINGS, "world", "default")
+
+
+async def test_a_setting_of_the_mesh_that_has_left_the_project_goes(client):
+    definition = definition_of("Sidecar", "Namespaced")
+    definition["metadata"]["name"] = "sidecars.networking.istio.io"
+    definition["spec"]["group"] = "networking.istio.io"
+    await deploy(client, "mesh", definition)
+    deployer, _ = await deploy(client, "shop", obj("networking.istio.io/v1", "Sidecar", "web", namespace="default"))
+    assert await deployer.prune([], everywhere=True) == (["sidecar/web"], {})
 
 
 @pytest.mark.parametrize("made", [reader(), obj("v1", "Namespace", "tenant")], ids=lambda made: made["kind"])

@@ -194,7 +194,7 @@ class ManifestApplier:
             return ""
         if meta.annotations(live).get(PRUNE_ANNOTATION) != "true":
             return f'it lacks the annotation {PRUNE_ANNOTATION}: "true": delete it, or remove its label {LABEL}'
-        if reason := await Pruner(self._client, self._discovery).prune(resource, live["metadata"]):
+        if reason := await Pruner(self._client, self._discovery).prune(resource, live["metadata"], is_asked=True):
             return f"{reason}: delete it yourself, with that data, or remove its label {LABEL}"
         logger.info("pruned %s", key)
         return ""

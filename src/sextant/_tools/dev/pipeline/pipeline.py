@@ -12,6 +12,7 @@ from sextant._cluster.addons.instrumentation.distributions import JAVA
 from sextant._shared.foundation.errors import SextantError, one_sentence
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.images.building.cache import BuildCache
+from sextant._shared.kube.client.apply.pruning import HOLDS_DATA
 from sextant._shared.kube.client.projects import list_services, start_service
 from sextant._shared.kube.client.resources import DEPLOYMENTS, SERVICES
 from sextant._shared.kube.client.rest import RestClient, Selection
@@ -44,7 +45,7 @@ from sextant._tools.project.deploying.ports import (
     is_forwarded,
     reachable_ports,
 )
-from sextant._tools.project.deploying.removal import HOLDS_DATA, Reason
+from sextant._tools.project.deploying.removal import Reason
 from sextant._tools.project.deploying.rollout import Rollout
 from sextant._tools.project.deploying.target import Target
 from sextant._tools.project.deploying.upstreams import explain_missing_upstream
@@ -298,7 +299,7 @@ class Pipeline(ProjectPipeline):
             await delete_record(self.client, record)
         if volumes and not kept:
             await self._generated.forget()
-        return kept if volumes else kept | dict.fromkeys(await self._generated.stored_in(), HOLDS_DATA)
+        return kept if volumes else kept | dict.fromkeys(await self._generated.stored_in(), Reason(HOLDS_DATA))
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """After ``delete``, remove empty namespaces and the like. Return why other cluster-wide objects stay."""

@@ -20,10 +20,19 @@ from sextant._shared.kube.apimachinery.status import StatusError, suppress_statu
 from sextant._shared.kube.client.apply.journal import wait_until_gone
 from sextant._shared.kube.client.apply.pruning import (
     DATA_KINDS,
+    HOLDS_DATA,
+    MAY_HOLD_DATA,
+    OWNS_CLAIM,
     ClaimsAtRiskError,
     Pruner,
     delete_object,
     release_claims,
+)
+from sextant._shared.kube.client.apply.stateless_kinds import (
+    REQUEST_HOOK_GROUPS,
+    WORKLOAD_GROUPS,
+    is_cluster_setting,
+    may_hold_data,
 )
 from sextant._shared.kube.client.discovery import Discovery, UnknownResourceError
 from sextant._shared.kube.client.lookup import find
@@ -48,19 +57,6 @@ from sextant._tools.project.records import list_records
 
 logger = logging.getLogger("sextant.dev")
 
-_BUILT_IN_GROUPS = ("", "apps", "autoscaling", "batch", "policy", "networking.k8s.io", "rbac.authorization.k8s.io")
-_REQUEST_HOOKS = ("admissionregistration.k8s.io", "apiregistration.k8s.io")
-"""The groups of objects that make the API server call a workload."""
-_CLUSTER_SETTINGS_GROUPS = (*_REQUEST_HOOKS, "rbac.authorization.k8s.io", "flowcontrol.apiserver.k8s.io")
-_CLASSES = (
-    ("networking.k8s.io", "IngressClass"),
-    ("node.k8s.io", "RuntimeClass"),
-    ("resource.k8s.io", "DeviceClass"),
-    ("scheduling.k8s.io", "PriorityClass"),
-    ("storage.k8s.io", "StorageClass"),
-    ("storage.k8s.io", "VolumeAttributesClass"),
-)
-_SNAPSHOT_GROUPS = ("snapshot.storage.k8s.io", "groupsnapshot.storage.k8s.io")
 _IN_EVERY_NAMESPACE = ("serviceaccount/default", "configmap/kube-root-ca.crt", "configmap/istio-ca-root-cert")
 
 
@@ -74,9 +70,6 @@ class Reason(NamedTuple):
         return f"{self.cause}: {self.remedy}"
 
 
-HOLDS_DATA = Reason("it holds data")
-_MAY_HOLD_DATA = Reason("it may hold data")
-_OWNS_CLAIM = Reason("it owns a volume claim")
 _BY_HAND = "'sextant delete' removes it"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
 _HAS_KEEP_POLICY = Reason(f"it has {_RESOURCE_POLICY}: keep", _BY_HAND)
@@ -106,7 +99,7 @@ class Found(NamedTuple):
 
     @property
     def is_custom(self) -> bool:
-        return self.resource.group not in _BUILT_IN_GROUPS and not _is_cluster_setting(self.resource)
+        return self.resource.group not in WORKLOAD_GROUPS and not is_cluster_setting(self.resource)
 
 
 @dataclass(slots=True)
@@ -149,13 +142,14 @@ class Remover:
                 await self._wait_for([one for one, reason in outcomes if not reason])
                 spared |= {one.name: reason for one, reason in outcomes if reason}
                 for one, reason in outcomes:
-                    if reason is _OWNS_CLAIM and not kept_uids:
+                    if reason and not kept_uids and _is_stopped_instead(one, reason):
                         await self._stop(one)
                 staying = [one for one, reason in outcomes if reason and one.is_custom]
                 later = [one for one in unused if _turn(one) > turn]
                 if operated := await self._first_operated(staying, later, kept_uids):
                     needed = Reason(f"it may belong to the operator of {operated.name}", spared[operated.name].remedy)
-                    return self._deleted, spared | {one.name: HOLDS_DATA if one.is_claim else needed for one in later}
+                    spared |= {one.name: Reason(HOLDS_DATA) if one.is_claim else needed for one in later}
+                    return self._deleted, spared
         except ClaimsAtRiskError as error:
             raise DevError(str(error)) from error
         await self._give_back(kept_uids)
@@ -164,7 +158,7 @@ class Remover:
     async def prunable(self) -> list[Found]:
         """Return the objects that ``prune`` may delete if it keeps none, and spares the volumes."""
         found = await self._unused((), everywhere=True)
-        return [one for one in found if not (one.is_claim or one.has_keep_policy or _may_hold_data(one.resource))]
+        return [one for one in found if not (one.is_claim or one.has_keep_policy or may_hold_data(one.resource))]
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """Delete the project's empty namespaces, its CRDs without objects, and its unclaimed PersistentVolumes.
@@ -218,11 +212,8 @@ class Remover:
         if cause := self._use_by_others(one):
             return Reason(cause, "repeat the command once that project is deleted")
         if not volumes:
-            if _may_hold_data(one.resource):
-                return _MAY_HOLD_DATA
-            if await pruner.prune(*one):
-                return HOLDS_DATA if one.is_claim else _OWNS_CLAIM
-            return None
+            cause = await pruner.prune(*one)
+            return Reason(cause) if cause else None
         if one.is_claim:
             if name in external or meta.annotations(one.obj).get(EXTERNAL_ANNOTATION) == "true":
                 return Reason("it may be external", _BY_HAND)
@@ -316,7 +307,7 @@ class Remover:
             return f"it may hold a {unlisted[0]}" if unlisted else ""
         obj = await self.client.get(one.resource, name)
         if one.resource.kind == PERSISTENTVOLUMES.kind:
-            return "" if volumes and not await self._is_claimed(obj) else "it holds data"
+            return "" if volumes and not await self._is_claimed(obj) else HOLDS_DATA
         served = (resource.type for resource in (await self.discovery.mapper()).preferred())
         defined = next((kind for kind in served if f"{kind.plural}.{kind.group}" == name), None)
         is_unused = defined is not None and await self._list(defined, "", "") == []
@@ -387,14 +378,9 @@ def _is_applied(metadata: JSONObject) -> bool:
     return FIELD_MANAGER in managers and not metadata.get("ownerReferences")
 
 
-def _is_cluster_setting(resource: ResourceType) -> bool:
-    """Whether a kind only configures the cluster, so that applying its manifest again restores all of it."""
-    return resource.group in _CLUSTER_SETTINGS_GROUPS or (resource.group, resource.kind) in _CLASSES
-
-
-def _may_hold_data(resource: ResourceType) -> bool:
-    """Whether an object may stand for data outside the volume claims, as a cloud's bucket or a snapshot does."""
-    return resource.group in _SNAPSHOT_GROUPS or not (resource.namespaced or _is_cluster_setting(resource))
+def _is_stopped_instead(one: Found, reason: Reason) -> bool:
+    """Whether an object that stays for its data may be a running database: it has a claim, or names its switch."""
+    return reason.cause == OWNS_CLAIM or (reason.cause == MAY_HOLD_DATA and STOP_WITH in meta.annotations(one.obj))
 
 
 def _turn(one: Found) -> int:
@@ -402,7 +388,7 @@ def _turn(one: Found) -> int:
 
     Custom objects go first, then the hooks that would outlast their server, then the rest, and last the claims.
     """
-    if one.resource.group in _REQUEST_HOOKS:
+    if one.resource.group in REQUEST_HOOK_GROUPS:
         return 1
     if one.is_custom:
         return 0

@@ -9,6 +9,7 @@ from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import StatusError, suppress_status
+from sextant._shared.kube.client.apply.stateless_kinds import may_hold_data
 from sextant._shared.kube.client.discovery import Discovery, UnknownResourceError
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import PERSISTENTVOLUMECLAIMS, STATEFULSETS, ResourceType
@@ -16,6 +17,9 @@ from sextant._shared.kube.client.rest import DeleteOptions, RestClient
 
 DATA_KINDS = ("Namespace", "CustomResourceDefinition", "PersistentVolumeClaim", "PersistentVolume")
 """The kinds whose deletion loses data. Pruning and rollbacks spare them."""
+HOLDS_DATA = "it holds data"
+OWNS_CLAIM = "it owns a volume claim"
+MAY_HOLD_DATA = "it may hold data"
 _RETENTION = "persistentVolumeClaimRetentionPolicy"
 _CONFIRM_SECONDS = 60.0
 
@@ -32,15 +36,20 @@ class Pruner:
         self._discovery = discovery
         self._holders: dict[str, set[str]] = {}
 
-    async def prune(self, resource: ResourceType, metadata: JSONObject) -> str:
-        """Delete an object and return "", or return why that would lose data. Raise ClaimsAtRiskError if unsure."""
+    async def prune(self, resource: ResourceType, metadata: JSONObject, *, is_asked: bool = False) -> str:
+        """Delete an object and return "", or return why that could lose data. Raise ClaimsAtRiskError if unsure.
+
+        An object that only ``may_hold_data`` goes if that ``is_asked``, as by an annotation in its manifest.
+        """
         if resource.kind in DATA_KINDS:
-            return "it holds data"
+            return HOLDS_DATA
         namespace = metadata.get("namespace", "")
         if namespace not in self._holders:
             self._holders[namespace] = await claim_holders(self._client, self._discovery, namespace)
         if metadata["uid"] in self._holders[namespace]:
-            return "it owns a volume claim"
+            return OWNS_CLAIM
+        if may_hold_data(resource) and not is_asked:
+            return MAY_HOLD_DATA
         with suppress_status(HTTPStatus.CONFLICT):  # it is gone, and someone else's object has its name
             await delete_object(self._client, resource, metadata["name"], namespace, metadata["uid"])
         return ""

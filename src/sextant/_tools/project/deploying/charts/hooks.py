@@ -96,7 +96,7 @@ class Hooks:
             has_failed = name in failures and is_hook_task(change.obj)
             if ("hook-failed" in policies and has_failed) or ("hook-succeeded" in policies and not failures):
                 try:
-                    reason = await pruner.prune(change.resource, change.obj["metadata"])
+                    reason = await pruner.prune(change.resource, change.obj["metadata"], is_asked=True)
                 except REQUEST_ERRORS as error:
                     reason = one_sentence(error)
                 if reason:
