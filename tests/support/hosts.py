@@ -75,7 +75,8 @@ def mock_program(monkeypatch: pytest.MonkeyPatch, directory: Path, name: str, sc
 
 def unload_bridge_netfilter() -> str:
     """Make the host behave as if ``br_netfilter`` were not loaded, and return the script that loads it."""
-    sh("echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables; mount -t tmpfs -o size=4k none /proc/sys/net/bridge")
+    sh("for name in iptables ip6tables; do echo 0 > /proc/sys/net/bridge/bridge-nf-call-$name; done")
+    sh("mount -t tmpfs -o size=4k none /proc/sys/net/bridge")
     return "umount /proc/sys/net/bridge; echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables"
 
 

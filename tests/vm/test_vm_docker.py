@@ -103,16 +103,15 @@ def test_the_project_runs_after_a_reboot(guest: Guest) -> None:
     guest.cut_power()
     guest.boot()
     unload_bridge_netfilter(guest)
-    assert "networks are not separated" in in_project(guest, "sextant up --detach")
+    in_project(guest, "sextant up --detach")
     assert served_note(guest) == "saved"
     assert_docker_answers(guest)
 
 
-def test_the_doctors_fix_separates_the_running_workloads(guest: Guest) -> None:
-    moved = in_project(guest, "sextant dev --once")
-    assert "networks are not separated" in moved
+def test_workloads_are_separated_before_and_after_the_doctors_fix(guest: Guest) -> None:
+    in_project(guest, "sextant dev --once")
     assert served_note(guest) == "saved"
-    assert in_project(guest, eventually(CALL_FROM_STRANGER, attempts=3)).endswith("saved\n")
+    assert in_project(guest, f"{CALL_FROM_STRANGER} || echo $?").endswith("143\n")
     guest.ok("echo 'user ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/user")
     assert re.search("network policy +ok +enforced", in_project(guest, "sextant doctor --fix --yes"))
     unload_bridge_netfilter(guest)

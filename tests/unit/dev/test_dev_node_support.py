@@ -21,18 +21,6 @@ async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(
     assert "it is not checked" in warning
 
 
-async def test_networks_that_cannot_be_separated_are_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant._tools.project.deploying.node_support.is_loaded", lambda _: True)
-    metadata = {"name": "db-networks", "annotations": {docker_annotations.BEST_EFFORT: "true"}}
-    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
-    assert await check_node_support(Mock(), [policy], Layout(tmp_path)) == []
-    monkeypatch.setattr("sextant._tools.project.deploying.node_support.is_loaded", lambda _: False)
-    with pytest.raises(DevError, match="br_netfilter is missing"):
-        await check_node_support(Mock(), [policy], Layout(tmp_path))
-    (warning,) = await check_node_support(Mock(), [policy], Layout(tmp_path), ["networkpolicy/db-networks"])
-    assert warning.startswith("other projects can reach")
-
-
 async def test_a_node_that_would_leave_a_tmpfs_open_to_all_is_refused(tmp_path):
     status = node_status(NodeInfo("old", "127.0.0.1", 1, "10.244.0.0/24", tmp_path), {}, [], Health())
     client = Mock(list=AsyncMock(return_value={"items": [{"metadata": {"name": "old"}, "status": status}]}))

@@ -115,26 +115,6 @@ async def test_policies(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> No
     await machine.assert_restored()
 
 
-@pytest.mark.parametrize("guarded", ["nowhere", "other", "shop"])
-async def test_without_br_netfilter_only_a_users_policy_holds_pods_back(monkeypatch, guarded: str) -> None:
-    monkeypatch.setattr(policies, "_filter_bridged", lambda: False)
-    monkeypatch.setattr(policies, "output_of", nft := AsyncMock())
-    spec = {"containers": [], "nodeName": "n"}
-    pods = {
-        name: {"metadata": {"namespace": name}, "spec": spec, "status": {"podIP": address}}
-        for name, address in (("shop", "10.88.0.2"), ("other", "10.88.0.3"))
-    }
-    of_compose = {"metadata": {"namespace": "shop", "annotations": {"sextant.dev/best-effort": "true"}}}
-    enforcer: Any = policies.PolicyEnforcer(Mock(), "n", "pods0")
-    enforcer._policies = informer(of_compose, {"metadata": {"namespace": guarded}})
-    enforcer._cluster = AsyncMock(return_value=policyrules.Cluster([*map(policyrules.member_of, pods.values())], {}))
-    for name, pod in pods.items():
-        with pytest.raises(OSError, match="br_netfilter") if name == guarded else contextlib.nullcontext():
-            await enforcer.isolate(pod)
-    assert bool(enforcer.problem) == (guarded in pods)
-    assert b"Ingress_10.88.0.2" in nft.call_args.kwargs["stdin"]
-
-
 @pytest.mark.parametrize("is_refused", [False, True])
 async def test_pods_wait_for_policies_that_are_slow_to_come(machine: Machine, is_refused: bool) -> None:
     pod = {"metadata": {"name": "a"}, "spec": {"containers": []}, "status": {"podIP": "10.88.0.2"}}

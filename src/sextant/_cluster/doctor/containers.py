@@ -13,13 +13,13 @@ from sextant._cluster.privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant._cluster.rootless import support
 from sextant._shared.foundation.children.blocking import run_blocking
 from sextant._shared.foundation.linux.cgroups import CgroupTree
-from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, ModuleState, is_loaded, module_state
+from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
 from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.platform.processes import is_root
 from sextant._shared.foundation.programs import find_program, search_path
 
-_WITHOUT_BRIDGE_NETFILTER = "Compose's networks are not separated, and pods under other NetworkPolicies do not start"
+_WITHOUT_BRIDGE_NETFILTER = "a Service's pods see the node's address as the caller's"
 _NO_LIMITS = "rootless: no limits of CPU and memory (full isolation needs root)"
 
 
@@ -112,8 +112,8 @@ def _pod_network() -> Iterator[Finding]:
     result, failure = _try("policy")
     remedy = "install the kernel's modules bridge, veth, nf_tables and nft_ct"
     yield Finding("pod network", not failure, failure or "tried", remedy, failure="failed")
-    if not failure and is_loaded(BRIDGE_NETFILTER):  # else the module's own row tells
-        remedy = "use a kernel whose br_netfilter works in network namespaces"
+    if not failure:
+        remedy = "load br_netfilter, or use a kernel whose br_netfilter works in network namespaces"
         yield Finding("network policy", result == "enforced", result, remedy, is_optional=True, failure="failed")
 
 

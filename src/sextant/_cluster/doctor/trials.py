@@ -9,17 +9,20 @@ import os
 import select
 import socket
 import sys
-from ipaddress import IPv4Network
+from ipaddress import IPv4Interface, IPv4Network
 from pathlib import Path
 
 from sextant._cluster.rootless import keeper, support
-from sextant._shared.foundation.children.blocking import blocking_output
+from sextant._shared.foundation.children.blocking import blocking_output, run_blocking
 from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, is_loaded
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.foundation.syscalls import setns, unshare
 from sextant._systems.containers.runtime.monitor.namespaces import check
 
 _CLIENT, _SERVER = "192.0.2.1", "192.0.2.2"
+_GATEWAY = IPv4Interface("192.0.2.3/24")
+_GATEWAY_MAC = "02:00:00:00:00:01"
 _ALLOWED_PORT, _DENIED_PORT = 8001, 8002
 _DELIVERY_SECONDS = 10
 
@@ -57,6 +60,8 @@ def try_policy() -> None:
     allowed, denied = _pod_sockets(node, "server", _SERVER, _ALLOWED_PORT, _DENIED_PORT)
     _ip("link add pods up type bridge", "link set client master pods up", "link set server master pods up")
     blocking_output(find_program("nft"), "-f", "-", input=_policy_rules())
+    if not is_loaded(BRIDGE_NETFILTER):
+        _route_bridged_packets()
     # They arrive in order, so nothing has to wait for the one that is dropped.
     client.sendto(b".", (_SERVER, _DENIED_PORT))
     client.sendto(b".", (_SERVER, _ALLOWED_PORT))
@@ -81,6 +86,15 @@ def _pod_sockets(node: int, link: str, address: str, *ports: int) -> list[socket
 
 def _ip(*commands: str, descriptors: tuple[int, ...] = ()) -> None:
     blocking_output(find_program("ip"), "-batch", "-", input="\n".join(commands), pass_fds=descriptors)
+
+
+def _route_bridged_packets() -> None:
+    """Do as a node without ``br_netfilter`` does. If the kernel refuses the rules, the policy is bypassed."""
+    from sextant._systems.kubernetes.node.net.bridge_routing import ruleset
+
+    _ip(f"link set pods address {_GATEWAY_MAC}", f"address add {_GATEWAY} dev pods")
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    run_blocking(find_program("nft"), "-f", "-", input=ruleset(_GATEWAY_MAC, [_GATEWAY.network], ["client", "server"]))
 
 
 def _policy_rules() -> str:

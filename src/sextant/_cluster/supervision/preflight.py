@@ -20,7 +20,6 @@ from sextant._cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, ch
 from sextant._shared.foundation import extras
 from sextant._shared.foundation.consent import require_consent
 from sextant._shared.foundation.files import presence
-from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, is_loaded
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.foundation.reporting import CommandError, report_progress
@@ -116,9 +115,6 @@ def can_run_rootless() -> bool:
     if lack := why_isolated():
         text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
         report_progress(text)
-    if not is_loaded(BRIDGE_NETFILTER):
-        loss = "Compose's networks are not separated, and pods under other NetworkPolicies do not start"
-        report_progress(f"{loss}: missing the kernel module {BRIDGE_NETFILTER} ('{doctor} --fix' loads it)")
     return True
 
 

@@ -81,8 +81,6 @@ LOCAL_UDP = "sextant.dev/local-udp"
 """On a LoadBalancer, if ``true``: its UDP ports are published on 127.0.0.1, as its TCP ports are."""
 EXACT_PORT = "sextant.dev/exact-port"
 """On a LoadBalancer, if ``true``: a port below 1024 keeps its number on 127.0.0.1."""
-BEST_EFFORT = "sextant.dev/best-effort"
-"""On a NetworkPolicy, if ``true``: its pods start on a node without ``br_netfilter``, whose pods all reach them."""
 
 
 def annotation(obj: JSONMapping, key: str) -> str:

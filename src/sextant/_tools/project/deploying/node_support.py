@@ -1,12 +1,11 @@
 """Whether the local cluster's nodes honour the annotations that objects have. Another runtime may not."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from http import HTTPStatus
 
 from sextant._cluster.invocation import to_type
 from sextant._cluster.layout import Layout
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, is_loaded
 from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.resources import NODES
 from sextant._shared.kube.client.rest import RestClient
@@ -17,31 +16,13 @@ from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests.workloads import describe
 
 
-async def check_node_support(
-    client: RestClient, objects: Sequence[JSONObject], layout: Layout, dispensable: Collection[str] = ()
-) -> list[str]:
-    """Return warnings if a node would ignore annotations of ``objects``, or the ``dispensable`` NetworkPolicies.
+async def check_node_support(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
+    """Return warnings if a node would ignore annotations of ``objects``.
 
     Raises:
-        DevError: it would ignore an essential one, or not separate their networks.
+        DevError: it would ignore an essential one.
 
     """
-    return [*_check_separation(objects, dispensable), *await _check_nodes(client, objects, layout)]
-
-
-def _check_separation(objects: Sequence[JSONObject], dispensable: Collection[str]) -> list[str]:
-    """Raise or warn if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
-    policies = [describe(obj) for obj in objects if docker.annotation(obj, docker.BEST_EFFORT)]
-    if not policies or is_loaded(BRIDGE_NETFILTER):
-        return []
-    cause = f"the kernel module {BRIDGE_NETFILTER} is missing, and '{to_type('doctor', '--fix')}' loads it"
-    if all(name in dispensable for name in policies):
-        return [f"other projects can reach the services' unpublished ports: {cause}"]
-    harm = "every container of the cluster would reach the services, whatever its network"
-    raise DevError(f"nothing is deployed, as {harm}: {cause}")
-
-
-async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
     await _require_tmpfs_owners(client, objects, layout)
     with suppress_status(HTTPStatus.FORBIDDEN):  # without such a tmpfs, deploying takes no rights to nodes
         return await _check_runtimes(client, objects)

@@ -62,7 +62,7 @@ from sextant._tools.project.trust.approval import Approver
 from sextant._tools.project.trust.review import review
 from sextant._tools.project.trust.writable_mounts import approve_workloads, restrict_workloads
 from sextant._tools.project.workloads.completion import follow_claims, for_review
-from sextant._tools.project.workloads.isolation import close_to_other_projects, separates_services
+from sextant._tools.project.workloads.isolation import close_to_other_projects
 from sextant._tools.project.workloads.requirements import require_demands
 
 
@@ -141,7 +141,7 @@ class ProjectPipeline:
         if not last or last.project.objects != release.project.objects:
             await self._require_approvals(release.project)
         if self.target.is_local:  # before the build, and again with what the images add
-            await self._check_node(release, release.project.objects)
+            await check_node_support(self.client, release.project.objects, self.target.layout)
 
     def _tell_news(self, project: Project, earlier: Project | None) -> None:
         """Print the project's warnings and notes, except those that its ``earlier`` version had too."""
@@ -162,15 +162,6 @@ class ProjectPipeline:
         secrets = self.target.layout.root, Path.home() / ".ssh"
         await self._review(for_review(compose, project.objects, secrets, is_strict=self.options.trust.is_strict))
         self._warn_once(await approve_workloads(self._approver, translated))
-
-    async def _check_node(self, release: Release, objects: list[JSONObject]) -> list[str]:
-        """Return warnings about what the node would ignore, or raise if the project cannot do without it.
-
-        A project that separates no services runs without its NetworkPolicies.
-        """
-        policies = _network_policies(release, release.project.objects)
-        dispensable = [workloads.describe(policy) for policy in policies if not separates_services(policy)]
-        return await check_node_support(self.client, objects, self.target.layout, dispensable)
 
     async def _close_to_other_projects(self, release: Release, objects: list[JSONObject]) -> None:
         if not (policies := _network_policies(release, objects)):
@@ -227,7 +218,7 @@ class ProjectPipeline:
 
     async def _fit_to_nodes(self, release: Release, objects: list[JSONObject]) -> None:
         """Adapt the objects to the local cluster's nodes, and pull the images that need the user's logins."""
-        self._warn_once(await self._check_node(release, objects))
+        self._warn_once(await check_node_support(self.client, objects, self.target.layout))
         await self._close_to_other_projects(release, objects)
         await self._follow_claims(release, objects)
         built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import ip_network
 
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
-from sextant._shared.kube.kinds.docker_annotations import BEST_EFFORT, annotation
+from sextant._shared.kube.kinds.docker_annotations import annotation
 from sextant._shared.kube.kinds.project_names import ONE_OFF_LABEL, PROJECT_LABEL, resource_name
 from sextant._tools.project.containers import protections
 from sextant._tools.project.containers.model import Fields, translate_service
@@ -29,6 +29,10 @@ _GATEWAYS: tuple[JSONObject, ...] = (
     },
 )
 """The peers that serve Ingresses, and those that serve the Gateway API's routes."""
+
+
+def policy_name(workload: str) -> str:
+    return f"{workload}-networks"
 
 
 def network_policies(document: JSONMapping, services: Iterable[str]) -> Iterator[JSONObject]:
@@ -49,7 +53,7 @@ def network_policies(document: JSONMapping, services: Iterable[str]) -> Iterator
             for pods in (peer["podSelector"], joined)
         ]
         spec = {"podSelector": {"matchLabels": {_NAME_LABEL: name}}, "ingress": [{"from": [peer, *guests]}]}
-        metadata = {"name": f"{name}-networks", "annotations": {BEST_EFFORT: "true"}}
+        metadata = {"name": policy_name(name)}
         yield {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
@@ -72,11 +76,6 @@ def close_to_other_projects(
         if ports:
             callers = {"from": [{"namespaceSelector": {}, "podSelector": no_strangers}]} if no_strangers else {}
             policy["spec"]["ingress"].append({"ports": ports} | callers)
-
-
-def separates_services(policy: JSONObject) -> bool:
-    """Whether one of the ``network_policies`` keeps services of its own project out."""
-    return "matchExpressions" in policy["spec"]["ingress"][0]["from"][0]["podSelector"]
 
 
 def _published_ports(objects: Sequence[JSONObject], workload: str) -> list[JSONObject]:

@@ -178,8 +178,8 @@ class BridgeNetwork:
         was_filtered, self._is_filtered = self._is_filtered, sysctls.is_on(BRIDGE_SYSCTL)
         if was_filtered and not self._is_filtered:
             logger.warning(
-                "without the kernel module br_netfilter, calls between pods through a Service are masqueraded, "
-                "and network policies cannot be enforced (as root: modprobe br_netfilter)"
+                "without the kernel module br_netfilter, calls between pods through a Service are masqueraded "
+                "(as root: modprobe br_netfilter)"
             )
         return self._is_filtered
 

@@ -29,7 +29,7 @@ from sextant._shared.kube.client.cache.informer import EventHandler, SharedInfor
 from sextant._shared.kube.client.rest import RestClient
 from sextant._systems.kubernetes.node.dns.component import ClusterDNS
 from sextant._systems.kubernetes.node.dns.forward import DNS_PORT, SocketOpener, free_socket, host_socket
-from sextant._systems.kubernetes.node.net import policyrules, tunnel
+from sextant._systems.kubernetes.node.net import bridge_routing, policyrules, tunnel
 from sextant._systems.kubernetes.node.net.boundary import collector_chains
 from sextant._systems.kubernetes.node.net.forwarder import PortForwarder
 from sextant._systems.kubernetes.node.net.host_endpoints import admission_rules
@@ -473,3 +473,4 @@ async def remove_rules(bridge: str = "") -> None:
     for link in _links() & {tunnel.LINK, bridge}:
         await output_of("ip", "link", "delete", link)
     await output_of("nft", "-f", "-", stdin=(removal() + policyrules.REMOVAL + tunnel.REMOVAL).encode())
+    await bridge_routing.remove_table()

@@ -3,9 +3,8 @@
 Promises: a container starts only after the policies are listed and enforced for its pod; rules persist across agent
 restarts. Other nodes' pods are watched only once a policy exists.
 
-Without ``br_netfilter``, the rules see no packet that goes straight from pod to pod. Containers then wait, unless all
-policies of their namespace are best-effort, as those for Compose's networks are. The rules are written in both cases,
-so they take effect as soon as the module is loaded.
+The rules see a packet that goes straight from pod to pod by ``br_netfilter``, or else by ``bridge_routing``. If neither
+works, containers wait. The rules are written all the same, so they take effect as soon as the module is loaded.
 """
 
 import asyncio
@@ -27,19 +26,15 @@ from sextant._shared.kube.client.cache.factory import CacheSyncTimeoutError, Inf
 from sextant._shared.kube.client.cache.informer import EventHandler
 from sextant._shared.kube.client.resources import NAMESPACES, NETWORKPOLICIES, PODS
 from sextant._shared.kube.client.rest import RestClient
-from sextant._shared.kube.kinds.docker_annotations import BEST_EFFORT, annotation
 from sextant._shared.kube.kinds.flows import Drop
 from sextant._systems.kubernetes.node.flows.drops import PolicyDrops
+from sextant._systems.kubernetes.node.net.bridge_routing import BridgeRouting
 from sextant._systems.kubernetes.node.net.policyrules import REMOVAL, TABLE, Cluster, member_of, ruleset
 
 SETTLE_SECONDS = 0.1
 LIST_SECONDS = 30.0
 
 logger = logging.getLogger("sextant.node.policies")
-
-
-class _UnfilteredBridgeError(OSError):
-    """The rules are written, but bridged packets bypass them."""
 
 
 class PolicyEnforcer:
@@ -66,6 +61,7 @@ class PolicyEnforcer:
         self._failure = ""
         self._node_name = node_name
         self._bridge = bridge
+        self._routing = BridgeRouting(bridge)
         self._informers = InformerFactory(client)
         self._policies = self._informers.informer(NETWORKPOLICIES)
         self._changed = asyncio.Event()
@@ -95,6 +91,7 @@ class PolicyEnforcer:
         self._policies.add_handler(self._handler)
         host.spawn(self._informers.run(), name="policy informers")
         host.spawn(guard("policies", self._follow, host.clock, Backoff(0.5, 30.0), logger), name="policies")
+        host.spawn(guard("routing", self._keep_routing, host.clock, Backoff(0.5, 30.0), logger), name="bridge routing")
         try:
             await self._informers.wait_synced(LIST_SECONDS)
         except CacheSyncTimeoutError as error:
@@ -104,6 +101,7 @@ class PolicyEnforcer:
         """Remove the rules that an earlier agent left, instead of starting."""
         try:
             await output_of("nft", "-f", "-", stdin=REMOVAL.encode())
+            await self._routing.turn_off()
         except (ProgramError, OSError) as error:
             logger.warning("the rules of network policies were not removed: %s", error)
 
@@ -122,9 +120,6 @@ class PolicyEnforcer:
         self._starting[meta.uid(pod)] = pod
         try:
             await self._apply()
-        except _UnfilteredBridgeError:
-            if not all(map(_is_best_effort, policies)):
-                raise
         except (ProgramError, CacheSyncTimeoutError) as error:
             raise OSError(f"network policies cannot be enforced: {error}") from error
 
@@ -149,6 +144,11 @@ class PolicyEnforcer:
                 self._written = ""
             await self._informers.client.clock.sleep(SETTLE_SECONDS)
 
+    async def _keep_routing(self) -> None:
+        while True:
+            await self._routing.wait_until_lost(self._informers.client.clock)
+            await self._apply()
+
     async def _apply(self) -> None:
         async with self._applying:
             try:
@@ -169,10 +169,14 @@ class PolicyEnforcer:
             self._records_drops = False
             logger.warning("calls that a network policy drops are recorded only as unanswered: %s", error)
         if self._written == REMOVAL or _filter_bridged():
+            await self._routing.turn_off()
             return
-        required = [policy for policy in policies if not _is_best_effort(policy)]
-        if await self._ruleset(required) != REMOVAL:
-            raise _UnfilteredBridgeError("network policies need the kernel module br_netfilter: modprobe br_netfilter")
+        try:
+            await self._routing.turn_on()
+        except ProgramError as error:
+            logger.warning("the packets between pods cannot be routed: %s", error)
+            remedy = "as root, run 'modprobe br_netfilter'"
+            raise OSError(f"network policies need br_netfilter, or nftables' bridge family: {remedy}") from error
 
     async def _load(self, text: str) -> None:
         if text != self._written:
@@ -201,10 +205,6 @@ class PolicyEnforcer:
             for namespace in self._informers.informer(NAMESPACES).lister.list()
         }
         return Cluster([member for pod in (pods | self._starting).values() if (member := member_of(pod))], namespaces)
-
-
-def _is_best_effort(policy: JSONObject) -> bool:
-    return annotation(policy, BEST_EFFORT) == "true"
 
 
 def _filter_bridged() -> bool:

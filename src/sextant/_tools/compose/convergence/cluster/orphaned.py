@@ -6,14 +6,15 @@ from typing import NamedTuple
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.resources import CONFIGMAPS, NETWORKPOLICIES, SECRETS, SERVICES
 from sextant._shared.kube.kinds.containers import DROPPED_ANNOTATION
-from sextant._shared.kube.kinds.docker_annotations import BEST_EFFORT
 from sextant._shared.kube.kinds.podreferences import references_of
+from sextant._shared.kube.kinds.project_names import resource_name
 from sextant._shared.kube.kinds.projects import PUBLISHES_ANNOTATION, SERVICE_ANNOTATION, ProjectService, State
 from sextant._tools.compose.cluster.session import Session
 from sextant._tools.compose.convergence.cluster.sessions import in_session
 from sextant._tools.compose.definition import Definition
 from sextant._tools.project.deploying.applying import Deployer
 from sextant._tools.project.deploying.removal import Found
+from sextant._tools.project.workloads.isolation import policy_name
 from sextant._tools.project.workloads.volumes import file_object_name
 
 
@@ -48,13 +49,16 @@ async def find_orphans(session: Session) -> Orphans:
 
 
 def _companions(definition: Definition, services: Sequence[ProjectService]) -> set[tuple[str, str]]:
-    """Return the resource and name of the Services, Secrets and ConfigMaps that are generated with the workloads."""
+    """Return the resource and name of the objects that are generated with the workloads."""
     found = set()
     for service in services:
         workload = meta.name(service.workload)
         found |= {(SERVICES.plural, workload), (SERVICES.plural, f"{workload}-localhost")}
         references = references_of(service.template)
         found |= {(plural, name) for plural, _, name in references if plural in (SECRETS.plural, CONFIGMAPS.plural)}
+    declared = map(resource_name, definition.model.document["services"])
+    for workload in {*declared, *(meta.name(service.workload) for service in services)}:
+        found.add((NETWORKPOLICIES.plural, policy_name(workload)))
     for kind, resource in (("secrets", SECRETS), ("configs", CONFIGMAPS)):  # they outlast a `down` of their service
         for entry in definition.model.document.get(kind, {}).values():
             found.add((resource.plural, file_object_name(kind, entry["name"])))
@@ -62,8 +66,6 @@ def _companions(definition: Definition, services: Sequence[ProjectService]) -> s
 
 
 def _is_marked_as_generated(one: Found) -> bool:
-    """Whether an object stands for a service's published port or networks, or for its containers."""
+    """Whether an object stands for a service's published port, or for its containers."""
     annotations = meta.annotations(one.obj)
-    if one.resource.kind == NETWORKPOLICIES.kind:
-        return BEST_EFFORT in annotations
     return one.resource.kind == SERVICES.kind and bool(annotations.keys() & {PUBLISHES_ANNOTATION, DROPPED_ANNOTATION})
