@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from tests.e2e.test_e2e_dev_compose import FLAGS, ComposeProject, running
+from tests.e2e.test_e2e_docker_variables import READER
 from tests.e2e.test_e2e_rootless import machine, why_not_rootless  # noqa: F401 - a fixture
 from tests.support.clusters import IMAGE, Kubectl, needs_node, network_namespace, until
 
@@ -91,6 +92,26 @@ services:
     Kubectl(cluster, "default").ok("scale deployment/counter --replicas=0")
     assert project.once("--no-instrument") == "localhost:5306"
     assert project.dev("--delete").code == 0
+
+
+def test_only_who_may_read_secrets_sees_a_services_variables(cluster):
+    def deploy(password):
+        service = f"{{<<: *base, command: {SERVE}, env_file: db.env, environment: {{PASSWORD: '{password}'}}}}"
+        project.write({"compose.yaml": f"{BASE}services: {{db: {service}}}"})
+        assert project.dev("--once").code == 0
+        return project.output("db", 'echo "$PASSWORD $TOKEN $NODE_OPTIONS"').strip()
+
+    project = Folder(cluster, "hidden", {"db.env": "TOKEN=hunter3\nNODE_OPTIONS=--hunter4", "out/.keep": ""})
+    assert deploy("hunter$$2") == "hunter$2 hunter3 --hunter4"
+    assert deploy("hunter5") == "hunter5 hunter3 --hunter4"
+    Kubectl(cluster, "default").ok("create clusterrolebinding onlooker --clusterrole=view --user=onlooker")
+    seen = project.sextant(
+        "get", "pods,replicasets,deployments,configmaps,events", "-o", "yaml", "--as", "onlooker"
+    ).out
+    assert ("PASSWORD" in seen, "hunter" in seen) == (True, False)
+    reader = READER.replace("sextant-docker", "default")
+    assert "hunter5" in cluster.run([sys.executable, "-c", reader, str(cluster.data_dir / "kubeconfig")]).out
+    assert "deleted secret/db-compose-variables" in project.dev("--delete").err
 
 
 def test_dev_obeys_a_restart_policy_and_gives_up_on_an_unhealthy_service(cluster):

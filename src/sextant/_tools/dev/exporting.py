@@ -16,7 +16,7 @@ from sextant._tools.project.manifests.local_files import mount_local_files
 from sextant._tools.project.manifests.ordering import DEPENDS_ON_ANNOTATION
 from sextant._tools.project.sources.project import BuildKind, Source
 from sextant._tools.project.sources.python_project import PORT, PythonProject
-from sextant._tools.project.workloads.completion import complete, restart_notes
+from sextant._tools.project.workloads.completion import complete, conceal_variables, restart_notes
 from sextant._tools.project.workloads.requirements import require_demands
 
 _DEV_ANNOTATIONS = (DEPENDS_ON_ANNOTATION, workloads.PULLED_ANNOTATION)
@@ -54,6 +54,7 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
         remedy = "" if registry else "; --registry HOST/PATH names it in your registry"
         notes.append(f"build and push the image {images} from {os.path.relpath(source.directory)}{remedy}")
     workloads.confine_services(objects, project.manifest_names, "app.kubernetes.io/part-of", options.name)
+    conceal_variables(project.contents.compose, objects)
     notes += _omissions(objects)
     objects = [obj for obj in objects if not workloads.publishes_at_localhost(obj)]
     for obj in (obj for obj in objects if _annotations(obj)):

@@ -19,6 +19,7 @@ from sextant._shared.kube.client.flows import read_flows
 from sextant._shared.kube.client.resources import CONFIGMAPS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant._shared.kube.client.rest import RestClient, Selection
 from sextant._shared.kube.client.stored_telemetry import CLUSTER_EXPLORER
+from sextant._shared.kube.kinds import compose_variables
 from sextant._shared.kube.kinds.containers import ENGINE_NAMESPACE
 from sextant._shared.wire.http.messages import TransportError, UpgradeRefusedError
 from sextant._tools.diagnosis.activity import lasting, read_activity
@@ -26,7 +27,7 @@ from sextant._tools.diagnosis.apps import PROJECT_KIND, apps, projects, record_o
 from sextant._tools.diagnosis.calls import calls
 from sextant._tools.diagnosis.causes.host_files import read_files
 from sextant._tools.diagnosis.causes.permissions import read_access
-from sextant._tools.diagnosis.container_variables import hides_values, read_configs, reveal
+from sextant._tools.diagnosis.container_variables import containers_by_secret, hides_values, read_configs, reveal
 from sextant._tools.diagnosis.deadlines import SHORT_SECONDS, NodeDeadline
 from sextant._tools.diagnosis.engine import namespaces_behind
 from sextant._tools.diagnosis.engine_pods import as_usual_pods
@@ -205,6 +206,7 @@ class _Reader:
             if "Namespace" not in self._objects:
                 await self.attempt("", "", lambda: self._get(NAMESPACES, ObjectRef("Namespace", "", self._namespace)))
         await self._reveal_variables()
+        await self._reveal_workloads_variables()
         await self._read_configuration()
         await self.fill("flows", "flows", partial(read_flows, self._client, self._namespace), self._namespace)
         if self._namespace and (neighbours := _neighbours(self.snapshot())):
@@ -223,6 +225,17 @@ class _Reader:
         if pods:
             await self.attempt("containers' variables and commands", ENGINE_NAMESPACE, read)
             reveal(pods, configs)
+
+    async def _reveal_workloads_variables(self) -> None:
+        """Put the values of the variables into the pods and templates that ``dev`` has made from Compose files."""
+
+        async def read(namespace: str, name: str) -> None:
+            data = (await self._client.get(SECRETS, name, namespace)).get("data") or {}
+            for container in users[namespace, name]:
+                compose_variables.reveal(container, data)
+
+        users = containers_by_secret(obj for objects in self._objects.values() for obj in objects.values())
+        await asyncio.gather(*(self.attempt("services' variables", key[0], partial(read, *key)) for key in users))
 
     async def _read_time(self) -> None:
         """Advance the snapshot's time to the API server's, if that is ahead.

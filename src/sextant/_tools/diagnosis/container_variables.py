@@ -8,6 +8,7 @@ from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.resources import SECRETS
 from sextant._shared.kube.client.rest import RestClient, Selection
+from sextant._shared.kube.kinds.compose_variables import concealing_secret
 from sextant._shared.kube.kinds.containers import (
     CONTAINER_LABEL,
     ENGINE_NAMESPACE,
@@ -18,8 +19,10 @@ from sextant._shared.kube.kinds.containers import (
     state_of,
 )
 from sextant._shared.kube.kinds.docker_annotations import HIDDEN_VALUE
+from sextant._shared.kube.kinds.workloads.templates import pod_template
 
 _SHORT_ID_LENGTH = 12
+_WORKLOAD_KINDS = ("Deployment", "Job", "Pod", "ReplicaSet")
 
 
 def hides_values(pod: JSONObject) -> bool:
@@ -31,6 +34,16 @@ def hides_values(pod: JSONObject) -> bool:
     values = [entry.get("value") for entry in container.get("env") or ()]
     words = [*(container.get("command") or ()), *(container.get("args") or ()), *(state.health_check if state else ())]
     return HIDDEN_VALUE in (*values, *words)
+
+
+def containers_by_secret(objects: Iterable[JSONObject]) -> dict[tuple[str, str], list[JSONObject]]:
+    """Return the containers of ``dev``'s workloads, by the namespace and name of the Secret with their variables."""
+    found: dict[tuple[str, str], list[JSONObject]] = {}
+    for obj in (obj for obj in objects if obj["kind"] in _WORKLOAD_KINDS):
+        for container in (pod_template(obj) or {}).get("spec", {}).get("containers") or ():
+            if name := concealing_secret(container):
+                found.setdefault((meta.namespace(obj), name), []).append(container)
+    return found
 
 
 async def read_configs(client: RestClient) -> dict[str, JSONObject]:

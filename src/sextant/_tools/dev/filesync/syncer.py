@@ -7,6 +7,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.terminal import escape_terminal, without_sequences
 from sextant._shared.images.building.steps import Progress
 from sextant._shared.kube.client.rest import RestClient
+from sextant._shared.kube.kinds import compose_variables
 from sextant._tools.dev.filesync.transfer import Container, Outcome, SyncError, UnreachableError
 from sextant._tools.project.builds.release import Release
 from sextant._tools.project.deploying.logs import running_containers
@@ -125,11 +126,21 @@ class Syncer:
     def _containers(self, release: Release, name: str, pods: list[JSONObject]) -> list[Container]:
         token = release.sync_tokens.get(name, "")
         return [
-            Container(self._client, release.artifacts[name], pod, status)
+            Container(self._client, release.artifacts[name], _with_values(pod, release), status)
             for pod in pods
             for status in running_containers(pod)
             if (pod["metadata"].get("annotations") or {}).get(SYNC_ANNOTATION + status["name"]) == token
         ]
+
+
+def _with_values(pod: JSONObject, release: Release) -> JSONObject:
+    """Return a pod with the values of its Compose variables, which tell whether its program reloads by itself."""
+    container = dict(pod["spec"]["containers"][0])
+    secret = ("Secret", compose_variables.concealing_secret(container))
+    for change in release.applied:
+        if (change.resource.kind, change.name) == secret:
+            compose_variables.reveal(container, change.obj["data"])
+    return pod | {"spec": pod["spec"] | {"containers": [container, *pod["spec"]["containers"][1:]]}}
 
 
 def _is_starting(pods: list[JSONObject], token: str) -> bool:

@@ -57,6 +57,7 @@ from sextant._tools.project.pipeline.external_claims import anonymous_in_use, po
 from sextant._tools.project.pipeline.localhost import may_listen_on_loopback
 from sextant._tools.project.records import Record, delete_record, read_record, write_record
 from sextant._tools.project.sources.project import BuildKind
+from sextant._tools.project.workloads.completion import conceal_variables
 
 _POLL_SECONDS = 0.1
 _PORT_DISCOVERY_SECONDS = 10.0
@@ -482,6 +483,7 @@ class Pipeline(ProjectPipeline):
             await self._publish_ports(release, objects, servers)
         if self._debugging:
             await self._debugging.instrument(release, objects)
+        conceal_variables(release.project.contents.compose, objects)
         await self._deployer.ownership.require(objects)  # with those that were just added
         await self._request_written_files(release, objects)
         self._mark(release, objects)

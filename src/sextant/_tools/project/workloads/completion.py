@@ -13,7 +13,7 @@ from pathlib import Path, PurePosixPath
 from sextant._shared.cri import folder_users
 from sextant._shared.cri.annotations import DOCKER_SOCKET
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
-from sextant._shared.kube.kinds import docker_annotations
+from sextant._shared.kube.kinds import compose_variables, docker_annotations
 from sextant._shared.kube.kinds.workloads.templates import pod_template
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests import workloads
@@ -86,6 +86,23 @@ def complete(
     if node and node.is_rootless:
         _name_folder_users(templates)
     return warnings
+
+
+def conceal_variables(translation: Translation, objects: list[JSONObject]) -> None:
+    """Move the values of the services' own variables into Secrets, which are put first in ``objects``.
+
+    It comes last, since other steps read and extend those values.
+    """
+    translated = {workloads.describe(obj): obj for obj in translation.objects}
+    for obj in _own_workloads(translation, objects):
+        declared = translated[workloads.describe(obj)]["spec"]["template"]["spec"]["containers"][0].get("env") or ()
+        name = compose_variables.secret_name(obj["metadata"]["name"])
+        container = obj["spec"]["template"]["spec"]["containers"][0]
+        if data := compose_variables.conceal(container, {entry["name"] for entry in declared}, name):
+            metadata = {"name": name}
+            if "namespace" in obj["metadata"]:
+                metadata["namespace"] = obj["metadata"]["namespace"]
+            objects.insert(0, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data})
 
 
 def restart_notes(translation: Translation, objects: Sequence[JSONObject], node: LocalNode | None) -> list[str]:

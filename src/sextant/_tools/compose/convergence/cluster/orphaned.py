@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.resources import CONFIGMAPS, NETWORKPOLICIES, SECRETS, SERVICES
+from sextant._shared.kube.kinds.compose_variables import secret_name
 from sextant._shared.kube.kinds.containers import DROPPED_ANNOTATION
 from sextant._shared.kube.kinds.podreferences import references_of
 from sextant._shared.kube.kinds.project_names import resource_name
@@ -58,7 +59,7 @@ def _companions(definition: Definition, services: Sequence[ProjectService]) -> s
         found |= {(plural, name) for plural, _, name in references if plural in (SECRETS.plural, CONFIGMAPS.plural)}
     declared = map(resource_name, definition.model.document["services"])
     for workload in {*declared, *(meta.name(service.workload) for service in services)}:
-        found.add((NETWORKPOLICIES.plural, policy_name(workload)))
+        found |= {(NETWORKPOLICIES.plural, policy_name(workload)), (SECRETS.plural, secret_name(workload))}
     for kind, resource in (("secrets", SECRETS), ("configs", CONFIGMAPS)):  # they outlast a `down` of their service
         for entry in definition.model.document.get(kind, {}).values():
             found.add((resource.plural, file_object_name(kind, entry["name"])))
