@@ -1,16 +1,19 @@
 """The build code of dependencies sees the project and installed software. It probes only the test's marker files."""
 
+import http.server
 import json
 import re
 import subprocess
 import sys
 import tarfile
+import threading
 import zipfile
 from pathlib import Path
 
 import pytest
 
 from sextant._shared.kube.client.kubeconfig import single_user, write
+from sextant._shared.wire.egress import BUILD_STEPS_ADDRESS
 from sextant._tools.project.sources.boundary import Boundary
 from sextant._tools.project.trust.sandbox import BuildSandbox
 from tests.support.clusters import network_namespace
@@ -232,6 +235,38 @@ def test_without_slirp4netns_wheels_are_installed_and_build_code_does_not_run(to
     done = install(top, script=script)
     assert (done.returncode, done.stdout) == (0, ""), done.stderr
     assert (top / "site/built.py").exists()
+
+
+@pytest.mark.parametrize("prefix", [[], ORDINARY_USER], ids=["root", "ordinary user"])
+@pytest.mark.parametrize(
+    ("host", "is_refused"),
+    [("127.0.0.1", True), ("localhost", True), ("0", True), (MACHINE, True), (NEIGHBOUR, False)],
+)
+def test_without_slirp4netns_pip_fetches_nothing_of_the_machine(top, machine, monkeypatch, prefix, host, is_refused):
+    monkeypatch.setenv("PIP_DEFAULT_TIMEOUT", "1")
+    monkeypatch.setenv("PIP_RETRIES", "0")
+    monkeypatch.setenv("no_proxy", "*")
+    (top / "shop/requirements.txt").write_text(f"http://{host}:{PORTS['database']}/a-1-py3-none-any.whl")
+    complaint = install(top, [*machine, *prefix], script=without_slirp()).stderr
+    assert ("packages cannot come from" if is_refused else "404") in complaint
+
+
+def test_without_slirp4netns_pip_reaches_the_configured_index(top, monkeypatch):
+    class Index(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            callers.append(self.client_address[0])
+            self.send_error(404)
+
+    callers = []
+    with http.server.HTTPServer(("127.0.0.1", 0), Index) as server:
+        threading.Thread(target=server.serve_forever).start()
+        monkeypatch.delenv("PIP_NO_INDEX")
+        monkeypatch.delenv("PIP_EXTRA_INDEX_URL", raising=False)
+        monkeypatch.setenv("PIP_INDEX_URL", f"http://127.0.0.1:{server.server_port}/simple")
+        (top / "shop/requirements.txt").write_text("absent")
+        install(top, script=without_slirp())
+        server.shutdown()
+    assert set(callers) == {BUILD_STEPS_ADDRESS}
 
 
 def test_without_slirp4netns_yes_gives_build_code_the_machines_network(top):

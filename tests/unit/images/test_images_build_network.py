@@ -3,14 +3,17 @@
 import asyncio
 import json
 from contextlib import nullcontext
+from unittest.mock import Mock
 
 import pytest
 
 from sextant._shared.foundation.lifecycle import running
+from sextant._shared.images.building.buildah_dialect import BuildahDialect
 from sextant._shared.images.building.buildkit.build import BuildKitBuild, _options
 from sextant._shared.images.building.cache import BuildCache
 from sextant._shared.images.building.dockerfile import Dockerfile
 from sextant._shared.images.building.dockerfile_builders import build_dockerfile
+from sextant._shared.images.building.dockerignore import DockerIgnore
 from sextant._shared.images.building.network import NO_GRANTS, NetworkGrants, loopback_servers
 from sextant._shared.images.building.request import BuildKit, Request
 from sextant._shared.images.building.runtime import runtime_options
@@ -20,8 +23,10 @@ from sextant._shared.images.errors import InvalidArgumentError
 from sextant._shared.images.registry.server import RegistryConfig, RegistryServer
 from sextant._shared.images.remote.access import Access
 from sextant._shared.wire.egress import BUILD_STEPS_ADDRESS
+from sextant._shared.wire.grpc import GrpcError
 from sextant._systems.containers.docker.buildkit.network_options import take_loopback_servers
-from sextant._systems.containers.docker.buildkit.protocol import MESSAGES, read_map, write_map
+from sextant._systems.containers.docker.buildkit.policy import _Verifier
+from sextant._systems.containers.docker.buildkit.protocol import MESSAGES, encode, read_map, write_map
 from sextant._systems.containers.docker.errors import InvalidParameterError
 from sextant._tools.project.builds.building import BuildOptions, seek_approvals
 from sextant._tools.project.errors import DevError
@@ -53,7 +58,7 @@ def buildkit_build(tmp_path, cache, step, grants=NO_GRANTS, *, is_root=True):
 
 def test_a_step_has_its_own_network_by_default(tmp_path, cache, environment):
     build = buildkit_build(tmp_path, cache, "RUN true")
-    assert build._network_options() == []
+    assert build._network_options(build._loopback_servers()) == []
     flags = _options(build._dockerfile, cache.with_options(["--add-host=a:host-gateway"]), "10.192.0.1")
     assert not [flag for flag in flags if "network" in flag]
     assert "--opt=add-hosts=a=10.192.0.1" in flags
@@ -62,7 +67,7 @@ def test_a_step_has_its_own_network_by_default(tmp_path, cache, environment):
 @pytest.mark.parametrize(("options", "is_allowed"), [((), True), (("--network=none",), False)])
 def test_a_step_cannot_ask_for_the_hosts_network_in_a_build_without_one(tmp_path, cache, options, is_allowed):
     build = buildkit_build(tmp_path, cache.with_options(options), "RUN --network=host true", HOST)
-    assert ("--allow=network.host" in build._network_options()) == is_allowed
+    assert ("--allow=network.host" in build._network_options([])) == is_allowed
 
 
 @pytest.mark.parametrize("builder", ["buildkit", "buildah", "podman", "docker"])
@@ -136,6 +141,31 @@ async def test_a_projects_download_from_loopback_needs_an_approval(tmp_path, tex
         await seek(Trust())
 
 
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        ("ADD http://a.example/b c /", "ADD relay:http://a.example/b c /"),
+        ('ADD ["https://$HOST/b", "/"]', 'ADD ["relay:https://a.example/b", "/"]'),
+        ('ADD h"tt"p://a.example/b /', "ADD relay:http://a.example/b /"),
+        ("ADD ${UNKNOWN}b /", "ADD ./${UNKNOWN}b /"),
+        ("ONBUILD ADD http://a.example/b /\nFROM first", "ADD relay:http://a.example/b /"),
+    ],
+)
+def test_buildah_is_left_no_url_of_its_own(tmp_path, step, expected):
+    dockerfile = Dockerfile(tmp_path / "Dockerfile", text=f"FROM scratch AS first\nENV HOST=a.example\n{step}")
+    ignore = DockerIgnore(tmp_path)
+    dialect = BuildahDialect(dockerfile.with_triggers({}), tmp_path, ignore, tmp_path, {}, relayed="relay:{}".format)
+    assert dialect.dockerfile.for_buildah({}).splitlines()[-1] == expected
+
+
+async def test_a_front_end_cannot_disguise_a_download():
+    request = MESSAGES["PolicyRequest"]()
+    request.resolved.source.identifier = "http://a.example/b"
+    write_map(request.resolved.source.attributes, {"http.header.User-Agent": "curl"})
+    with pytest.raises(GrpcError, match="cannot set the User-Agent"):
+        await _Verifier(Mock(), "").check(encode(request), Mock())
+
+
 def solve_request(options):
     request = MESSAGES["SolveRequest"]()
     write_map(request.options, options)
@@ -144,7 +174,8 @@ def solve_request(options):
 
 def test_the_engine_takes_the_servers_out_of_the_request(tmp_path, cache, environment):
     environment["HTTP_PROXY"] = "http://localhost:3128"
-    (flag,) = buildkit_build(tmp_path, cache, "RUN true")._network_options()
+    build = buildkit_build(tmp_path, cache, "RUN true")
+    (flag,) = build._network_options(build._loopback_servers())
     _, name, value = flag.split("=", 2)
     request = solve_request({name: value, "target": "a"})
     assert take_loopback_servers(request) == [("127.0.0.1", 3128, ("127.0.0.1", "::1"), "")]

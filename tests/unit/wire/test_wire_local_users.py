@@ -24,11 +24,11 @@ def socket_of(user, family=socket.AF_INET):
         return socket.socket(family)
 
 
-async def answer(port, user, path="/"):
+async def answer(port, user, path="/", headers=""):
     client = socket_of(user)
     client.connect(("127.0.0.1", port))
     reader, writer = await asyncio.open_connection(sock=client)
-    writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+    writer.write(f"GET {path} HTTP/1.0\r\n{headers}\r\n".encode())
     text = (await reader.read()).decode()
     writer.close()
     await writer.wait_closed()
@@ -53,6 +53,20 @@ async def test_another_user_is_told_the_remedy(ports):
     assert f"sextant up --allow-user {STRANGER}" in text
     assert '"DENIED"' in (await answer(ports[0], STRANGER, "/v2/"))[1]
     assert await answer(ports[1], STRANGER) == (200, "data")
+
+
+@pytest.mark.parametrize(
+    ("path", "accept", "status"),
+    [
+        ("/api/v1/query", "", 403),
+        ("/api/v1/query", "Accept: */*\r\n", 403),
+        ("/v2/_catalog", "Accept: */*\r\n", 403),
+        ("/v2/app/manifests/1", "", 403),
+        ("/v2/app/manifests/1", "Accept: */*\r\n", 200),
+    ],
+)
+async def test_the_owners_builder_gets_only_images(ports, path, accept, status):
+    assert (await answer(ports[0], 0, path, f"User-Agent: buildkit/v0.35\r\n{accept}"))[0] == status
 
 
 @pytest.mark.parametrize(("entry", "neighbour"), [(str(STRANGER), 403), ("all", 200)])

@@ -29,13 +29,14 @@ from sextant._shared.images.building.dockerfile import (
     paths_of,
 )
 from sextant._shared.images.building.dockerignore import DockerIgnore
-from sextant._shared.images.building.features import USE_BUILDKIT
+from sextant._shared.images.building.features import LAST_WITHOUT_GIT, USE_BUILDKIT
 from sextant._shared.images.building.mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
 from sextant._shared.images.building.network import host_network_refusal
 from sextant._shared.images.building.references import rewrite_references
 from sextant._shared.images.building.run_settings import compiler_caches, context_id
 from sextant._shared.images.building.secrets import NO_SECRETS, BuildSecrets, with_variables
 from sextant._shared.images.building.stage_mounts import StageMount
+from sextant._shared.images.building.syntax import json_form
 from sextant._shared.images.building.variables import EXPANDING, evaluate, expand, with_colon_modifiers
 from sextant._shared.images.building.workdirs import Workdirs
 from sextant._shared.images.errors import InvalidArgumentError
@@ -47,6 +48,8 @@ _HAS_BUILD_CONTEXTS = (1, 27)
 _HIDES_LOCK_FILES = (1, 29)
 """Older buildah keeps the lock of a cache in a file among the cached ones."""
 _PORTS = re.compile(r"\d+(-\d+)?(/\w+)?")
+_GIT_REPOSITORY = re.compile(r"https?://[\w.:@/~%+-]+\.git(#[\w.:/+-]+)?")
+_EVALUATED = re.compile(r"""[$"'\\`]""")
 _HEREDOCS = "sextant-heredocs"
 _HINTS = re.compile(r"--(security=sandbox|start-interval=.*)")
 """Flags that change nothing here."""
@@ -80,7 +83,10 @@ class BuildahDialect:
         needs_copy: bool = False,
         is_occupied: Callable[[int, str], bool] = lambda _line, _path: False,
         host_step_flags: Sequence[str] | None = (),
+        relayed: Callable[[str], str] = str,
     ) -> None:
+        self._relayed = relayed
+        """Returns the URL that buildah fetches in place of one of ``ADD``."""
         self._host_step_flags = host_step_flags
         """What stands for ``RUN --network=host``; None if the build is not granted that."""
         self._is_occupied = is_occupied
@@ -165,8 +171,29 @@ class BuildahDialect:
             text = with_colon_modifiers(text, scope.variables, is_json=text.startswith("["))
             instruction = replace(instruction, arguments=text)
             flags += self._excludes_below_sources(instruction, scope)
+            if instruction.keyword == "ADD":
+                instruction = self._with_relayed_downloads(instruction, scope)
             instruction = self._with_cache_mark(instruction, scope)
         return replace(instruction, flags=tuple(flags))
+
+    def _with_relayed_downloads(self, step: Instruction, scope: Scope) -> Instruction:
+        """Leave an ``ADD`` no source that buildah could take for a URL other than the relay's, or a Git repository."""
+        listed = json_form(step.arguments)
+        words = listed or step.arguments.split()  # as buildah does, whatever is quoted
+        sources = [self._source_of_add(word, scope) for word in words[:-1]]
+        if sources == words[:-1]:
+            return step
+        arguments = json.dumps([*sources, words[-1]], ensure_ascii=False) if listed else " ".join([*sources, words[-1]])
+        self._as_written |= {source: word for source, word in zip(sources, words, strict=False) if source != word}
+        return replace(step, arguments=arguments)
+
+    def _source_of_add(self, word: str, scope: Scope) -> str:
+        value = evaluate(word, scope.variables)
+        if self._version > LAST_WITHOUT_GIT and _GIT_REPOSITORY.fullmatch(value):
+            return value
+        if value.startswith(("http://", "https://")):
+            return self._relayed(value)
+        return f"./{word}" if _EVALUATED.search(word) else word
 
     def _on_builds_network(self, flags: list[str], scope: Scope, line: int) -> list[str]:
         """Replace a ``RUN``'s ``--network`` unless it is ``none``, as buildah would let it out of an isolated build."""

@@ -4,6 +4,7 @@ buildah is told to use the host's network. ``step_hook`` then gives each step a 
 ``slirp_hook`` connects.
 """
 
+import os
 import sys
 from functools import cached_property
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 import orjson
 
 from sextant._shared.foundation.files import presence
+from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 from sextant._shared.images.building.cache import BuildCache
 from sextant._shared.images.building.network import HOST_GATEWAY, HOST_NETWORK, NO_NETWORK, servers_of_build
 from sextant._shared.images.building.request import Request
@@ -19,6 +21,8 @@ from sextant._shared.images.building.steps import BuildError
 
 _HOST_STEP_MARK = "/dev/.host-network"
 """The target of a mount that tells the hook of a ``RUN --network=host``."""
+_LINKED_GATEWAY = "169.254.127.1"
+"""The machine's address on a link to a step, over which the machine's firewall applies. Only root can make one."""
 _OTHER_NETWORKS = "give the build no network or the host's: build.network in Compose, --network on a command line"
 
 
@@ -44,7 +48,8 @@ class BuildahNetwork:
         if not self._is_isolated:
             return None
         servers = servers_of_build(self._request.dockerfile, self._request.network)
-        opened = [self._gateway] if any(map(_names_gateway, self._cache.builder_options)) else []
+        gateway = self._gateway if any(map(_names_gateway, self._cache.builder_options)) else ""
+        opened = [gateway] if gateway not in ("", _LINKED_GATEWAY) else []
         script = Path(__file__).with_name("slirp_hook.py")
         hook = {
             "path": sys.executable,
@@ -52,6 +57,7 @@ class BuildahNetwork:
             "env": [f"TMPDIR={self._settings.parent}"],  # by which the leftovers of a killed build are found
         }
         settings = slirp_settings(servers, self._cache.closed_ranges, opened) | {
+            "linked_gateway": gateway if gateway == _LINKED_GATEWAY else "",
             "hook": hook,
             "host_mark": _HOST_STEP_MARK if self._request.network.has_host else None,
             "resolv_conf": str(self._settings.with_name("resolv.conf")),
@@ -69,7 +75,10 @@ class BuildahNetwork:
 
     @cached_property
     def _gateway(self) -> str:
-        return machine_address(self._cache.closed_ranges) if self._is_isolated else "127.0.0.1"
+        if not self._is_isolated:
+            return "127.0.0.1"
+        is_root = os.geteuid() == 0 and not is_in_user_namespace()
+        return _LINKED_GATEWAY if is_root else machine_address(self._cache.closed_ranges)
 
     def raise_problem(self) -> None:
         """Raise if a step has failed because its network could not be made."""

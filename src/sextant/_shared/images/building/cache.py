@@ -7,6 +7,7 @@ import contextlib
 import copy
 import fcntl
 import hashlib
+import hmac
 import os
 import shutil
 import uuid
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant._shared.foundation.files import presence
 from sextant._shared.foundation.files.atomic import write_atomic
 from sextant._shared.images.building.leftovers import remove_leftovers
 from sextant._shared.images.building.request import BuildKit
@@ -131,6 +133,14 @@ class BuildCache:
         with (self.root / _LOCKS / hashlib.sha256(key.encode()).hexdigest()).open("ab") as file:
             await self._acquire(file.fileno(), fcntl.LOCK_EX, f"waiting for {title}, which another build prepares")
             yield
+
+    async def secret_name(self, name: str) -> str:
+        """Return 32 hex digits that stand for ``name`` as long as this cache lasts, and that nobody can guess."""
+        file = self.root / "mount-key"
+        async with self.making(file.name, "the key of the cache mounts"):
+            if not presence.exists(file):
+                write_atomic(file, os.urandom(32))
+        return hmac.new(file.read_bytes(), name.encode(), "sha256").hexdigest()[:32]
 
     async def _acquire(self, descriptor: int, mode: int, announcement: str) -> None:
         polls = 0

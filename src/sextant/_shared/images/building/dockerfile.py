@@ -46,8 +46,8 @@ INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
 """The build arguments that every ``RUN`` gets, also if the Dockerfile does not declare them."""
 _PREDEFINED_ARGUMENT = re.compile(r"(?i:(https?|ftp|no|all)_proxy)|BUILDKIT_\w+|SOURCE_DATE_EPOCH")
 _FLAG = re.compile(r"(--\S+)\s*")
-_TRIGGER_TO_MOVE = re.compile(r"(?i)ARG|ENV|SHELL|RUN\s+(--mount=\S+\s+)*--(?!mount=)")
-"""An ``ONBUILD`` instruction that sets variables, or a ``RUN`` with another flag than ``--mount``."""
+_TRIGGER_TO_MOVE = re.compile(r"(?i)ADD|ARG|ENV|SHELL|RUN\s+(--mount=\S+\s+)*--(?!mount=)")
+"""An ``ONBUILD`` instruction that sets variables or may download, or a ``RUN`` with another flag than ``--mount``."""
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
 _TAR_ARCHIVE = re.compile(r"^(?!https?://).*\.(tar(\.\w+)?|t[gbx]z2?)$")  # ADD does not unpack a download
 _SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")

@@ -32,6 +32,7 @@ from sextant._shared.images.building.cache import BuildCache, link_or_copy
 from sextant._shared.images.building.context_copy import copy_sources
 from sextant._shared.images.building.dockerfile import Dockerfile
 from sextant._shared.images.building.dockerignore import DockerIgnore, find_ignore_file, read_lines
+from sextant._shared.images.building.download_relay import DownloadRelay
 from sextant._shared.images.building.features import USE_BUILDKIT, unsupported_use
 from sextant._shared.images.building.handover import Handover
 from sextant._shared.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers, storage_has_image
@@ -41,6 +42,7 @@ from sextant._shared.images.building.network import (
     NetworkGrants,
     asks_for_host_network,
     host_network_refusal,
+    spelled_downloads,
 )
 from sextant._shared.images.building.request import IGNORE_FILE, BuildKit, Request, StepError
 from sextant._shared.images.building.rlimits import ulimit_options
@@ -363,12 +365,18 @@ class _Buildah:
             await self._create_storage()
         image_ids = {name: await self._import(name, work) for name in dockerfile.images()}
         dockerfile = dockerfile.with_triggers({name: _first_steps(base) for name, base in self._bases.items()})
-        while True:
-            with work_directory(work) as attempt:
-                if image := await self._attempt(dockerfile, Path(attempt), image_ids):
-                    return image
+        relay = DownloadRelay(
+            spelled_downloads(self._request.dockerfile), self._cache.access.clock, self._cache.progress
+        )
+        async with relay.serving():
+            while True:
+                with work_directory(work) as attempt:
+                    if image := await self._attempt(dockerfile, Path(attempt), image_ids, relay):
+                        return image
 
-    async def _attempt(self, dockerfile: Dockerfile, work: Path, image_ids: dict[str, str]) -> LocalImage | None:
+    async def _attempt(
+        self, dockerfile: Dockerfile, work: Path, image_ids: dict[str, str], relay: DownloadRelay
+    ) -> LocalImage | None:
         """Build once. Return None if buildah has deleted the target of a mount, which the next attempt keeps."""
         context, network = self._request.context, BuildahNetwork(self._request, self._cache, work)
         ignore = DockerIgnore.load(context, ignore_file := work.parent / IGNORE_FILE)
@@ -388,6 +396,7 @@ class _Buildah:
             needs_copy=self._request.is_below_a_root,
             is_occupied=targets.has,
             host_step_flags=network.host_step_flags,
+            relayed=relay.relayed,
         )
         for warning in sorted(dialect.warnings):
             self._cache.progress(f"warning: {warning}")

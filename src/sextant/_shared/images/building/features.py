@@ -11,7 +11,7 @@ type Version = tuple[int, ...]
 USE_BUILDKIT = "build with BuildKit, which a running cluster has if 'sextant doctor' says so"
 """The remedy for whatever buildah cannot do."""
 _LAST_WITHOUT_FLAG = {"--checksum": (1, 32), "--exclude": (1, 37), "--parents": (1, 39)}
-_LAST_WITHOUT_GIT = (1, 37)
+LAST_WITHOUT_GIT = (1, 37)
 """Up to this release, buildah downloads the page at a repository's URL as a file."""
 _LAST_KNOWN = (1, 44)
 """Later releases get the benefit of the doubt."""
@@ -46,6 +46,6 @@ def _features(step: Instruction, scope: Scope) -> Iterator[tuple[str, Version]]:
             yield f"the symbolic mode in {step.keyword} --chmod={value}", _LAST_KNOWN
     for source in paths_of(step)[:-1] if step.keyword == "ADD" else ():
         if _GIT_OVER_HTTP.fullmatch(address := expand(source, scope.variables, keep=True)):
-            yield "a Git repository in ADD", _LAST_WITHOUT_GIT
+            yield "a Git repository in ADD", LAST_WITHOUT_GIT
         elif _GIT_OTHERWISE.fullmatch(address):
             yield "a Git repository in ADD without HTTP", _LAST_KNOWN

@@ -24,6 +24,8 @@ NO_NETWORK = "--network=none"
 HOST_GATEWAY = "host-gateway"
 LOOPBACK_OPTION = "sextant-loopback"
 """The option of a BuildKit build that names, in JSON, the ``LoopbackServer``s that the engine forwards to its steps."""
+TICKET_HOST = "sextant-ticket"
+"""The extra host whose secret address tells the engine that a step is of the build with those servers."""
 _PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "PIP_PROXY")
 _MIRRORS = (*INDEX_ARGUMENTS, "PIP_EXTRA_INDEX_URL", "UV_DEFAULT_INDEX", "UV_INDEX_URL", "NPM_CONFIG_REGISTRY")
 _FILES_WITH_MIRRORS = ("npmrc", "settings.xml")
@@ -74,12 +76,12 @@ def asks_for_host_network(dockerfile: Dockerfile, builder_options: Sequence[str]
 
 def downloads_from_loopback(dockerfile: Dockerfile) -> bool:
     """Whether the builder, which has the machine's network and the user's rights, would fetch a URL on loopback."""
-    addresses = [address for host, _ in _endpoints_in(_downloads(dockerfile)) for address in addresses_of(host)]
+    addresses = [address for host, _ in _endpoints_in(spelled_downloads(dockerfile)) for address in addresses_of(host)]
     return any(address.is_loopback or address.is_unspecified for address in addresses)
 
 
-def _downloads(dockerfile: Dockerfile) -> list[str]:
-    """Return the URLs that the builder itself fetches: those of ``ADD`` and of named contexts."""
+def spelled_downloads(dockerfile: Dockerfile) -> list[str]:
+    """Return the URLs that the Dockerfile tells the builder itself to fetch: those of ``ADD`` and of named contexts."""
     steps = [
         step for stage in dockerfile.needed_stages() for step in dockerfile.expanded(stage) if step.keyword == "ADD"
     ]

@@ -3,8 +3,9 @@
     python3 -I -S _slirp_hook.py SETTINGS < STATE
 
 It leaves a process behind until the step ends. That runs slirp4netns, which leads to everything but the machine's
-loopback and the ``closed`` ranges, and forwards the ``servers`` from the same addresses in the step. If the network
-cannot be made, the hook fails, and so does the step. The sandbox of build code calls ``connect`` itself.
+loopback and the ``closed`` ranges, and forwards the ``servers`` from the same addresses in the step. The step reaches
+the machine at a ``linked_gateway`` over a link of its own. If the network cannot be made, the hook fails, and so
+does the step. The sandbox of build code calls ``connect`` itself.
 """
 
 import contextlib
@@ -17,7 +18,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +27,7 @@ _ROUTER = "10.0.2.2"
 _PIDFD_OPEN = 434  # on every architecture; not every build of Python has os.pidfd_open
 _CHUNK = 1 << 16
 _READY = "ready"
+_LINKED_STEPS = ip_network("169.254.128.0/19")
 
 
 def _start_slirp(program: str, namespace: str) -> subprocess.Popen[bytes]:
@@ -45,21 +47,36 @@ def _start_slirp(program: str, namespace: str) -> subprocess.Popen[bytes]:
     return slirp
 
 
-def _prepare_namespace(namespace: str, settings: dict[str, Any]) -> list[socket.socket]:
-    """Move the calling thread into the namespace, close its ranges, and return a listener for each server."""
-    with Path(namespace).open("rb") as file:
-        os.setns(file, os.CLONE_NEWNET)
+def _prepare_namespace(pid: int, settings: dict[str, Any]) -> list[socket.socket]:
+    """Move the calling thread into the step's namespace, close its ranges, and return a listener for each server."""
     if not settings["ip"]:
         raise OSError("ip is not installed")
     lines = [f"route replace prohibit {cidr}" for cidr in settings["closed"]]
     lines += [f"route replace {address} via {_ROUTER}" for address in settings["open"]]
     addresses = {address for address, *_ in settings["servers"] if not ip_address(address).is_loopback}
     lines += [f"address replace {address}/32 dev lo" for address in addresses]
-    command, script = [settings["ip"], "-batch", "-"], "\n".join(lines) + "\n"
-    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)  # noqa: S603
-    if done.returncode:
-        raise OSError(f"the machine's addresses cannot be closed: {done.stderr.strip()}")
+    if gateway := settings.get("linked_gateway"):
+        lines += _link_to_machine(pid, settings["ip"], gateway)
+    with Path(f"/proc/{pid}/ns/net").open("rb") as file:
+        os.setns(file, os.CLONE_NEWNET)
+    _run_ip(settings["ip"], lines, "the machine's addresses cannot be closed")
     return [socket.create_server((address, port), family=_family(address)) for address, port, *_ in settings["servers"]]
+
+
+def _link_to_machine(pid: int, program: str, gateway: str) -> list[str]:
+    """Make a link that ends with the step's namespace, and return the commands of ``ip`` for the step's side."""
+    link, failure = f"vethb{pid}", "host-gateway cannot be linked"
+    _run_ip(program, [f"link add {link} up type veth peer name host0 netns {pid}"], failure)
+    step = _LINKED_STEPS[socket.if_nametoindex(link) % _LINKED_STEPS.num_addresses]
+    _run_ip(program, [f"address add {gateway} peer {step} dev {link} scope link"], failure)
+    return ["link set host0 up", f"address add {step}/32 dev host0", f"route replace {gateway} dev host0"]
+
+
+def _run_ip(program: str, lines: list[str], failure: str) -> None:
+    script = "\n".join(lines) + "\n"
+    done = subprocess.run([program, "-batch", "-"], input=script, capture_output=True, text=True, check=False)  # noqa: S603
+    if done.returncode:
+        raise OSError(f"{failure}: {done.stderr.strip()}")
 
 
 def _family(address: str) -> int:
@@ -106,7 +123,7 @@ def _serve(pid: int, settings: dict[str, Any], report: int) -> None:
             stack.callback(slirp.wait)
             stack.callback(slirp.kill)
             with ThreadPoolExecutor(1) as thread:
-                listeners = thread.submit(_prepare_namespace, namespace, settings).result()
+                listeners = thread.submit(_prepare_namespace, pid, settings).result()
         except OSError as error:
             os.write(report, str(error).encode())
             return

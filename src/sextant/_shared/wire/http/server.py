@@ -11,6 +11,7 @@ from sextant._shared.wire.http.accept import Acceptor, SocketFile, TCPListener, 
 from sextant._shared.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant._shared.wire.http.messages import Handler
 from sextant._shared.wire.http.observer import Observer
+from sextant._shared.wire.http.refusal import refusing_downloads_of_builds
 from sextant._shared.wire.http.state import ConnectionLimiter, ServerState, Stats
 from sextant._shared.wire.http.stream_handlers import StreamHandler
 from sextant._shared.wire.http.timers import TimerWheel
@@ -51,6 +52,8 @@ class HttpServer:
         self._listeners = listeners
         self._limits = limits or Limits()
         self._clock = clock or SystemClock()
+        self._knows_users = False
+        """Whether one of its ports serves clients for the local user that they run as."""
         self._acceptors: list[Acceptor] = []
         self._socket_files: list[SocketFile] = []
         self._state: ServerState | None = None
@@ -122,9 +125,12 @@ class HttpServer:
         self._acceptors.append(Acceptor(state, sock, tls, users))
         host, port = sock.getsockname()[:2]
         self.addresses.append((host, port))
+        handler = self._handler
         if self._guard is not None:
             bound = [address[0] for address in self.addresses if isinstance(address, tuple)]
-            state.handler = self._guard.protect(self._handler, bound, trusts_local_users=users is not None)
+            handler = self._guard.protect(handler, bound, trusts_local_users=users is not None)
+        self._knows_users |= users is not None
+        state.handler = refusing_downloads_of_builds(handler) if self._knows_users else handler
 
     def _keep_certificate(self, error: Exception) -> None:
         self._logger.error("changed certificate cannot be loaded, the old one stays in use: %s", error)

@@ -1,6 +1,7 @@
 """Runs the build code of a project and its dependencies without the user's home, kubeconfig or the cluster's keys."""
 
 import asyncio
+import json
 import os
 import re
 import sys
@@ -18,6 +19,7 @@ from sextant._cluster.layout import Layout
 from sextant._shared.foundation.children.blocking import blocking_output, run_blocking
 from sextant._shared.foundation.files import presence
 from sextant._shared.foundation.files.temporary import work_directory
+from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.images.building.context_copy import copy_visible
 from sextant._shared.images.building.dockerignore import DockerIgnore
 from sextant._shared.images.building.network import ConfiguredServer, configured_servers
@@ -85,15 +87,15 @@ class BuildSandbox(Launcher):
         """Return the command that runs pip. If that cannot get a network of its own, it runs no build code unasked."""
         if self._obstacle:
             return self._launch(argv, writable, built, "host")
+        network = slirp_settings(_pip_servers({**os.environ, **(env or {})}), closed_ranges(self._layout))
         if not (cause := self._network_obstacle):
-            servers = _pip_servers({**os.environ, **(env or {})})
-            return self._launch(argv, writable, built, slirp_settings(servers, closed_ranges(self._layout)))
+            return self._launch(argv, writable, built, network)
         if self.approver.trust.approves_all and not self.is_required:
             self._progress(f"warning: the packages' build code can reach all servers of this machine, as {cause}")
             return self._launch(argv, writable, built, "host")
         remedy = remedy_for(cause) + ("" if self.is_required else ", or give it this machine's with --yes")
         refusal = f"a package is not a wheel, and its build code cannot get a network of its own, as {cause}: {remedy}"
-        return self._launch(_for_wheels_only(argv, refusal), writable, built, "host")
+        return self._launch(_for_wheels_only(argv, refusal, network), writable, built, "host")
 
     def _launch(
         self, argv: Sequence[str], writable: Sequence[Path], built: Iterable[Path], network: Network
@@ -191,13 +193,17 @@ def _without(grants: Iterable[Grant], hidden: Iterable[Path]) -> set[Grant]:
     return set(grants)
 
 
-def _for_wheels_only(argv: Sequence[str], refusal: str) -> list[str]:
-    """Return a command that runs the pip of ``argv``, and fails with ``refusal`` where that would run build code."""
+def _for_wheels_only(argv: Sequence[str], refusal: str, network: JSONObject) -> list[str]:
+    """Return a command that runs the pip of ``argv``, and fails with ``refusal`` where that would run build code.
+
+    It connects only where it could from the ``network`` that it lacks.
+    """
     program, option, *arguments = argv
     if option == "--python":  # the pip of another Python, which would start its runner with ours
         location = blocking_output(program, "--version", cwd="/").partition(" from ")[2].rpartition(" (")[0]
         arguments[0] = f"{location}/__pip-runner__.py"
-    return [sys.executable, "-P", str(Path(__file__).with_name("wheels_only.py")), refusal, *arguments]
+    script = Path(__file__).with_name("wheels_only.py")
+    return [sys.executable, "-P", str(script), refusal, json.dumps(network), *arguments]
 
 
 def _own_resolv_conf(work: Path) -> Grant:

@@ -2,8 +2,9 @@
 
 import asyncio
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from ipaddress import IPv6Address
 from pathlib import Path
 
 import orjson
@@ -20,6 +21,8 @@ from sextant._shared.images.building.network import (
     HOST_NETWORK,
     LOOPBACK_OPTION,
     NO_NETWORK,
+    TICKET_HOST,
+    LoopbackServer,
     asks_for_host_network,
     has_host_step,
     host_network_refusal,
@@ -96,9 +99,11 @@ class BuildKitBuild:
         cache, metadata = self._cache, self._request.work / "metadata.json"
         command = [self._buildkit.client, f"--addr={self._buildkit.address}", "build", "--progress=plain"]
         command += await asyncio.to_thread(self._write_inputs)
-        command += _options(self._dockerfile, cache, self._buildkit.gateway)
-        command.append(f"--opt=build-arg:BUILDKIT_CACHE_MOUNT_NS={self._request.cache_namespace}")  # the last one wins
-        command += await asyncio.to_thread(self._network_options)
+        servers = await asyncio.to_thread(self._loopback_servers)
+        command += _options(self._dockerfile, await _with_ticket(cache, servers), self._buildkit.gateway)
+        namespace = await cache.secret_name(self._request.cache_namespace)  # a front end may name any that it knows
+        command.append(f"--opt=build-arg:BUILDKIT_CACHE_MOUNT_NS={namespace}")  # the last one wins
+        command += self._network_options(servers)
         folder = str(cache.content.blobs.absolute()).replace('"', '""')
         exporter = f'type=sextant-blobs,"folder={folder}",shared-key={context_id(self._request.context)}'
         command += [f"--output={exporter},oci-mediatypes=true", f"--metadata-file={metadata}"]
@@ -115,13 +120,14 @@ class BuildKitBuild:
         manifest = cache.content.read(orjson.loads(metadata.read_bytes())["containerimage.digest"])
         return LocalImage(cache.content, Descriptor.of(parse_manifest(manifest).media_type, manifest))
 
-    def _network_options(self) -> list[str]:
+    def _loopback_servers(self) -> list[LoopbackServer]:
+        return loopback_servers(self._dockerfile, self._request.network) if self._has_network else []
+
+    def _network_options(self, servers: Sequence[LoopbackServer]) -> list[str]:
         """Return the flags that let steps reach what the user has granted or configured of this machine."""
-        if not self._has_network:  # RUN --network=host would override "none"
-            return []
-        grants = self._request.network
-        flags = ["--allow=network.host"] if grants.has_host else []
-        if servers := loopback_servers(self._dockerfile, grants):
+        has_host = self._has_network and self._request.network.has_host  # RUN --network=host would override "none"
+        flags = ["--allow=network.host"] if has_host else []
+        if servers:
             flags.append(f"--opt={LOOPBACK_OPTION}={orjson.dumps(servers, default=tuple).decode()}")
         return flags
 
@@ -160,6 +166,18 @@ class BuildKitBuild:
         if not copy.exists():
             copy_sources(folder, sources, copy, ignore)
         return f"--local={key}={copy}"
+
+
+async def _with_ticket(cache: BuildCache, servers: Sequence[LoopbackServer]) -> BuildCache:
+    """Add the extra host by which the engine knows the steps that may reach ``servers``.
+
+    Builds with the same servers get the same address, since BuildKit runs their common steps once.
+    """
+    if not servers:
+        return cache
+    secret = await cache.secret_name(repr(sorted(servers)))
+    ticket = IPv6Address(bytes.fromhex(f"fd{secret[2:]}"))
+    return cache.with_options([*cache.builder_options, f"--add-host={TICKET_HOST}:{ticket}"])
 
 
 def _options(dockerfile: Dockerfile, cache: BuildCache, gateway: str) -> list[str]:

@@ -136,7 +136,7 @@ async def _offered(daemon: Daemon, body: AsyncIterator[bytes]) -> AsyncIterator[
             is_known = secrets.compare_digest(request.path.encode(), path.encode())
             return Response(200, [], _read(archive)) if is_known else Response(404)
 
-        server = HttpServer(answer, [TCPListener("127.0.0.1", 0)], clock=daemon.clock)
+        server = HttpServer(answer, [TCPListener("127.0.0.1", 0, serves_every_user=True)], clock=daemon.clock)
         async with running({"build context": server}, clock=daemon.clock):
             yield f"http://127.0.0.1:{server.addresses[0][1]}{path}"
 

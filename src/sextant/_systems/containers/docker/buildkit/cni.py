@@ -3,13 +3,16 @@
 import os
 import shlex
 import sys
+from functools import partial
 from pathlib import Path
 
 import orjson
 
 from sextant._shared.foundation.errors import SextantError, one_sentence
 from sextant._shared.wire.http.messages import Reply, Request, Response
+from sextant._systems.containers.docker.buildkit.network_options import read_ticket
 from sextant._systems.containers.docker.buildkit.settings import Paths
+from sextant._systems.containers.docker.daemon import Daemon
 from sextant._systems.containers.docker.networks.build_steps import StepNetworks
 
 _RESULT = {"cniVersion": "1.0.0"}
@@ -29,13 +32,13 @@ def install(paths: Paths) -> None:
     paths.network.write_bytes(orjson.dumps({**_RESULT, "name": "bridge", "type": "sextant"}))
 
 
-async def answer(network: StepNetworks, request: Request) -> Reply:
+async def answer(daemon: Daemon, network: StepNetworks, request: Request) -> Reply:
     """Carry out a command that ``cni_plugin`` has passed on."""
     lines = os.fsdecode(await request.body(_MAX_REQUEST_BYTES)).split("\n", 2)
     try:
         match request.path, lines:
             case "/cni", ["ADD", key, netns]:
-                await network.attach(key, Path(netns))
+                await network.attach(key, Path(netns), partial(read_ticket, daemon, Path(netns)))
             case "/cni", ["DEL", key, _]:
                 await network.detach(key)
             case _:

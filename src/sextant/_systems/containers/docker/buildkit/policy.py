@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 _CHECK = "/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy"
 _IMAGE_SCHEME = "docker-image://"
 _BLOB_SCHEME = "docker-image+blob://"
+_AGENT_ATTRIBUTE = "http.header.user-agent"
 _ALLOW, _CONVERT = 0, 2
 _UNKNOWN_IMAGE = f"sha256:{'0' * 64}"
 _POLICY_VERIFIER = "policy"
@@ -95,6 +96,8 @@ class _Verifier:
     async def _decide(self, request: Message) -> Message:
         response = MESSAGES["PolicyResponse"]
         source = request.resolved.source
+        if _AGENT_ATTRIBUTE in map(str.lower, read_map(source.attributes)):
+            raise ForbiddenError("a build cannot set the User-Agent of a download: Sextant's own ports know it by that")
         if not source.identifier.startswith((_IMAGE_SCHEME, _BLOB_SCHEME)):
             return response(decision={"action": _ALLOW})
         if self._is_restricted is None:

@@ -57,7 +57,7 @@ class Relay:
         services.unary_stream(f"{CONTROL}/Status", self._serve_status)
         services.unknown_methods(self._forward)
         listener = UnixListener(str(self.socket), 0o600)
-        handler = partial(cni.answer, buildkit.network)
+        handler = partial(cni.answer, buildkit.daemon, buildkit.network)
         self._server = GrpcServer(services, [listener], _LIMITS, buildkit.daemon.clock, handler, guard=None)
 
     async def start(self) -> None:
@@ -72,12 +72,13 @@ class Relay:
         self._shared_keys.take_from(request)
         network = self.buildkit.network
         servers = network_options.take_loopback_servers(request)
+        ticket = network_options.ticket_of(request)
         staged = self._exports[request.ref] = exports.stage_exports(request)
         if len(self._exports) > _REMEMBERED_BUILDS:
             del self._exports[next(iter(self._exports))]
         async with self.buildkit.connection() as channel, aclosing(Runtime(daemon)) as runtime:
             try:
-                async with policy.guarding(daemon, channel, request), network.loopback.forwarding(servers):
+                async with policy.guarding(daemon, channel, request), network.loopback.forwarding(servers, ticket):
                     reply = await channel.unary(f"{CONTROL}/Solve", encode(request), metadata=metadata)
                 response = MESSAGES["SolveResponse"].FromString(reply)
                 await exports.complete(self._catalog, runtime, staged, response)

@@ -51,6 +51,15 @@ class Runtime:
                 await self._call_if_found("Tasks", "Delete", containerId=container["id"])
                 await self._call_if_found("Containers", "Delete", id=container["id"])
 
+    async def hosts_file_of_step(self, root: Path, netns: Path) -> Path | None:
+        """Return the ``/etc/hosts`` that the BuildKit with this ``root`` has made for the step in ``netns``, if any."""
+        for container in (await self._call("Containers", "List"))["containers"]:
+            spec = {} if container["labels"] else unpack_spec(container, "spec")
+            if {"type": "network", "path": str(netns)} in ((spec.get("linux") or {}).get("namespaces") or ()):
+                sources = (Path(one["source"]) for one in spec["mounts"] if one["destination"] == "/etc/hosts")
+                return next((source for source in sources if source.is_relative_to(root)), None)
+        return None
+
     async def _call_if_found(self, service: str, method: str, **request: object) -> None:
         try:
             await self._call(service, method, **request)

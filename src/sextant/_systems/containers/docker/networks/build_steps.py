@@ -14,7 +14,7 @@ from sextant._systems.containers.docker.daemon import Daemon
 from sextant._systems.containers.docker.networks import ipam
 from sextant._systems.containers.docker.networks.bridges import Bridges, delete_link, set_default_route
 from sextant._systems.containers.docker.networks.catalog import Catalog
-from sextant._systems.containers.docker.networks.step_loopback import StepLoopback
+from sextant._systems.containers.docker.networks.step_loopback import StepLoopback, TicketReader
 from sextant._systems.containers.docker.store.service import ContainerStore
 from sextant._systems.containers.runtime.monitor.namespaces import raise_loopback
 from sextant._systems.containers.runtime.net.bridge import veth_name
@@ -68,7 +68,7 @@ class StepNetworks:
             for key in list(self._endpoints):
                 await self.detach(key)
 
-    async def attach(self, key: str, netns: Path) -> None:
+    async def attach(self, key: str, netns: Path, read_ticket: TicketReader) -> None:
         network = self._catalog.get("bridge")
         pool = network.pools[0]
         known = [container.networks["bridge"] for container in self._store.all() if "bridge" in container.networks]
@@ -79,7 +79,7 @@ class StepNetworks:
         await self._bridges.plug(network, endpoint, netns)
         await asyncio.to_thread(run_inside, netns, raise_loopback)
         await asyncio.to_thread(set_default_route, netns, self.gateway)
-        await self.loopback.add(key, netns)
+        await self.loopback.add(key, netns, read_ticket)
 
     async def detach(self, key: str) -> None:
         await self.loopback.remove(key)
