@@ -136,9 +136,10 @@ class Syncer:
 def _with_values(pod: JSONObject, release: Release) -> JSONObject:
     """Return a pod with the values of its Compose variables, which tell whether its program reloads by itself."""
     container = dict(pod["spec"]["containers"][0])
-    secret = ("Secret", compose_variables.concealing_secret(container))
+    if not (secret := compose_variables.concealing_secret(container)):
+        return pod
     for change in release.applied:
-        if (change.resource.kind, change.name) == secret:
+        if (change.resource.kind, change.name) == ("Secret", secret):
             compose_variables.reveal(container, change.obj["data"])
     return pod | {"spec": pod["spec"] | {"containers": [container, *pod["spec"]["containers"][1:]]}}
 
