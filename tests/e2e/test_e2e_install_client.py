@@ -29,6 +29,11 @@ for file in importlib.metadata.files("sextant-client"):
     if file.suffix == ".py" and "windows" not in file.parts:
         print(importlib.import_module(".".join(file.with_suffix("").parts).removesuffix(".__init__")).__name__)
 """
+ASSEMBLE = """
+from pathlib import Path
+from sextant._tools.dev.scaffold.distribution import add_client_wheel
+print(add_client_wheel(Path()).wheel)
+"""
 OPERATOR = """
 from sextant.client.controller import CustomResource, DeniedError, Operator, crd
 
@@ -197,7 +202,10 @@ def test_both_distributions_share_an_environment(checkout, tmp_path):
     python = new_environment(tmp_path / "environment")
     install = pip(python, "install", "--no-compile")
     output(*install, whole)
-    output(*install, tmp_path / add_client_wheel(tmp_path).wheel)
+    (site_packages(python) / "sextant/_shared/wire/http/h1.cpython-0.so").touch()  # as in a compiled installation
+    wheel = output(python, "-c", ASSEMBLE, cwd=tmp_path).strip()
+    assert wheel == add_client_wheel(tmp_path / "from-the-checkout").wheel
+    output(*install, tmp_path / wheel)
     command = os.fspath(python.with_name("sextant"))
     assert "default" in output(command, "test", "--", command, "get", "namespace", "default")
 

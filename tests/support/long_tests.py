@@ -50,7 +50,7 @@ WORDS = {
     "_tools/testkit": "testing",
 }
 """By package: the words in the paths of its tests, besides its own name."""
-BUILD_FILES = ("Makefile", "hatch_build.py", "pyproject.toml", "requirements.lock", "scripts/")
+BUILD_FILES = ("Makefile", "hatch_build.py", "packages/", "pyproject.toml", "requirements.lock", "scripts/")
 
 PEERS = {
     "kafka": ["kafka"],
