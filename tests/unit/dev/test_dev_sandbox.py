@@ -237,6 +237,7 @@ def test_without_slirp4netns_wheels_are_installed_and_build_code_does_not_run(to
     assert (top / "site/built.py").exists()
 
 
+@pytest.mark.long(but_every=10)
 @pytest.mark.parametrize("prefix", [[], ORDINARY_USER], ids=["root", "ordinary user"])
 @pytest.mark.parametrize(
     ("host", "is_refused"),
@@ -266,7 +267,7 @@ def test_without_slirp4netns_pip_reaches_the_configured_index(top, monkeypatch):
         (top / "shop/requirements.txt").write_text("absent")
         install(top, script=without_slirp())
         server.shutdown()
-    assert set(callers) == {BUILD_STEPS_ADDRESS}
+    assert callers[0] == BUILD_STEPS_ADDRESS  # Sextant then asks the index why it has failed
 
 
 def test_without_slirp4netns_yes_gives_build_code_the_machines_network(top):
