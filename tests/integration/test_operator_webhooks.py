@@ -181,6 +181,12 @@ def test_a_converter_that_counts_on_a_field_is_told_of_partial_objects():
         convert(disks()._webhooks.converters, {"objects": [part], "desiredAPIVersion": "example.com/v2"})
 
 
+def test_a_part_of_an_object_is_returned_with_the_metadata_that_kube_apiserver_demands():
+    part = {"apiVersion": "example.com/v1", "kind": "Disk", "spec": {"size": 1}}
+    answer = convert(disks()._webhooks.converters, {"objects": [part], "desiredAPIVersion": "example.com/v2"})
+    assert answer["convertedObjects"][0]["metadata"] == {}
+
+
 def test_mistakes_in_versions_are_reported():
     app = Operator("disks")
     app.converter(OldDisk, Disk)(lambda _disk: None)

@@ -87,7 +87,7 @@ class Blueprint:
         if settings.is_packaged:
             checked = {hook.resource.group_resource for hook in self.webhooks.hooks} | set(self.webhooks.converted)
             definitions = [definition for definition in self.definitions() if meta.name(definition) not in checked]
-            configurations = []
+            configurations: list[JSONObject] = []
         else:
             definitions, configurations = self._calling_objects(service, settings)
         return Program(

@@ -153,6 +153,7 @@ def convert(converters: Sequence[Converter], asked: JSONObject) -> JSONObject:
 
 def _converted(converters: Sequence[Converter], obj: JSONObject, api_version: str) -> JSONObject:
     """Change an object into another version in place, and return it."""
+    obj.setdefault("metadata", {})  # kube-apiserver sends parts of objects without it, but demands it back
     for step in conversion_path(converters, obj["kind"], obj["apiVersion"], api_version):
         try:
             result = step.function(obj)
