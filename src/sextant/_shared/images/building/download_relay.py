@@ -9,9 +9,11 @@ import posixpath
 import secrets
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
 from sextant._shared.foundation.clock import Clock
+from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.images.building.steps import Progress
 from sextant._shared.images.remote.hosts import RegistryHost
@@ -19,6 +21,11 @@ from sextant._shared.images.remote.http import RegistryHttp, RegistryReply
 from sextant._shared.wire.egress import EgressDeniedError, EgressPolicy, entry_for
 from sextant._shared.wire.http.messages import Reply, Request, Response, TransportError
 from sextant._shared.wire.http.refusal import BUILDER_AGENT
+
+if TYPE_CHECKING:
+    from sextant._shared.wire.http import server as http_server
+else:  # a build with BuildKit needs no server
+    http_server = DeferredModule("sextant._shared.wire.http.server")
 
 _MAX_REQUESTS = 10
 """As in Go's client."""
@@ -41,9 +48,8 @@ class DownloadRelay:
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
-        from sextant._shared.wire.http.server import HttpServer, TCPListener  # noqa: PLC0415 - slow to load
-
-        server = HttpServer(self._answer, [TCPListener(serves_every_user=True)], clock=self._clock)
+        listener = http_server.TCPListener(serves_every_user=True)
+        server = http_server.HttpServer(self._answer, [listener], clock=self._clock)
         try:
             async with running({"downloads": server}, clock=self._clock):
                 self._origin = f"http://127.0.0.1:{server.addresses[0][1]}"
