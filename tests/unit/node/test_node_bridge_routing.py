@@ -3,6 +3,8 @@
 import asyncio
 import shutil
 import socket
+import subprocess
+import sys
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -16,6 +18,7 @@ from sextant._systems.kubernetes.node.net.policies import PolicyEnforcer
 from sextant._systems.kubernetes.node.net.policyrules import Cluster, member_of
 from sextant._tools.cli.commands.doctor import look
 from sextant._tools.project.workloads.isolation import network_policies
+from tests.support.clusters import CHECKOUT
 from tests.support.hosts import (
     Listed,
     caller_seen,
@@ -76,11 +79,22 @@ async def test_composes_networks_are_separated(tmp_path):
         await enforcer.isolate(pods["db"])
         assert not connects(tmp_path / "web", address)
         assert caller_seen(tmp_path / "api", address, server) == pods["api"]["status"]["podIP"]
+        for name in ("web", "db"):  # with the node's answer, the policy decides
+            sh("ip neighbour flush dev eth0", tmp_path / name)
+        assert not connects(tmp_path / "web", address)
 
         sh(load)
         assert (connects(tmp_path / "api", address), connects(tmp_path / "web", address)) == (True, False)
-        await enforcer.isolate(pods["db"])
-        assert "table bridge" not in sh("nft list tables")
+        keeping = asyncio.create_task(enforcer._keep_routing())
+        await becomes(lambda: "table bridge" not in sh("nft list tables"))
+        keeping.cancel()
+        assert (connects(tmp_path / "api", address), connects(tmp_path / "web", address)) == (True, False)
+
+
+def test_a_rootless_node_separates_them_too(tmp_path):
+    script = f"import pathlib, sys, {__name__} as tests; tests.test_composes_networks_are_separated"
+    command = [sys.executable, "-c", f"{script}(tmp_path=pathlib.Path(sys.argv[1]))", tmp_path]
+    subprocess.run(["unshare", "--map-root-user", "--net", "--mount", *command], check=True, cwd=CHECKOUT)
 
 
 @on_own_host

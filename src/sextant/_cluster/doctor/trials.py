@@ -22,7 +22,6 @@ from sextant._systems.containers.runtime.monitor.namespaces import check
 
 _CLIENT, _SERVER = "192.0.2.1", "192.0.2.2"
 _GATEWAY = IPv4Interface("192.0.2.3/24")
-_GATEWAY_MAC = "02:00:00:00:00:01"
 _ALLOWED_PORT, _DENIED_PORT = 8001, 8002
 _DELIVERY_SECONDS = 10
 
@@ -90,11 +89,13 @@ def _ip(*commands: str, descriptors: tuple[int, ...] = ()) -> None:
 
 def _route_bridged_packets() -> None:
     """Do as a node without ``br_netfilter`` does. If the kernel refuses the rules, the policy is bypassed."""
-    from sextant._systems.kubernetes.node.net.bridge_routing import ruleset
+    from sextant._systems.kubernetes.node.net.bridge_routing import answer_for_pods, ruleset
 
-    _ip(f"link set pods address {_GATEWAY_MAC}", f"address add {_GATEWAY} dev pods")
+    _ip(f"address add {_GATEWAY} dev pods")
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-    run_blocking(find_program("nft"), "-f", "-", input=ruleset(_GATEWAY_MAC, [_GATEWAY.network], ["client", "server"]))
+    answer_for_pods("pods")
+    rules = ruleset([_GATEWAY.network], [IPv4Network(_SERVER)], ["client", "server"])
+    run_blocking(find_program("nft"), "-f", "-", input=rules)
 
 
 def _policy_rules() -> str:

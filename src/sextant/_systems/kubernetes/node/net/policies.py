@@ -146,7 +146,7 @@ class PolicyEnforcer:
 
     async def _keep_routing(self) -> None:
         while True:
-            await self._routing.wait_until_lost(self._informers.client.clock)
+            await self._routing.wait_until_outdated(self._informers.client.clock)
             await self._apply()
 
     async def _apply(self) -> None:
@@ -171,8 +171,10 @@ class PolicyEnforcer:
         if self._written == REMOVAL or _filter_bridged():
             await self._routing.turn_off()
             return
+        cluster = await self._cluster()
+        pods = (pod for one in policies for pod in cluster.selected(one.get("spec") or {}, meta.namespace(one)))
         try:
-            await self._routing.turn_on()
+            await self._routing.turn_on({pod.address for pod in pods if pod.node == self._node_name})
         except ProgramError as error:
             logger.warning("the packets between pods cannot be routed: %s", error)
             remedy = "as root, run 'modprobe br_netfilter'"
