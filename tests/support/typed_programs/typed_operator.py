@@ -72,8 +72,8 @@ class Ship(CustomResource[PodInput, ShipStatus]): ...
 @app.reconciler(Ship)
 async def steer(ship: Ship, ctx: Context[Ship]) -> None:
     assert_type(ctx.status, ShipStatus)
-    ctx.status = ShipStatus()
     ctx.status.sped = 1  # wrong
+    ctx.status = ShipStatus()
 
 
 @app.daemon(Ship)

@@ -2,14 +2,21 @@
 
 import re
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
+from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._shared.kube.apimachinery.cel import CompileError, compile_expression, type_of_schema
-from sextant._shared.kube.apimachinery.cel.types import optional_of
 from sextant._shared.kube.apimachinery.field import Path
 from sextant._shared.kube.apimachinery.jsonpath import JSONPathError, compile_template
 from sextant._shared.kube.apimachinery.schema import check_structural, compile_schema
 from sextant._shared.kube.apimachinery.validation import dns1035_label, dns1123_subdomain
+
+if TYPE_CHECKING:
+    from sextant._shared.kube.apimachinery import cel
+    from sextant._shared.kube.apimachinery.cel import types as cel_types
+else:  # most operators have no rules
+    cel = DeferredModule("sextant._shared.kube.apimachinery.cel")
+    cel_types = DeferredModule("sextant._shared.kube.apimachinery.cel.types")
 
 _SIMPLE_PATH = re.compile(r"(\.[^.\[\]\\]+)+")
 _SCALE_PREFIXES = ((".spec.",), (".status.",), (".spec.", ".status."))
@@ -80,12 +87,12 @@ def _schema_errors(schema: JSONObject, path: Path) -> Iterator[str]:
     if schema.get("default") is not None:
         yield from (f"default of {error}" for error in compile_schema(schema).validate(schema["default"], path))
     for rule in schema.get("x-kubernetes-validations", ()):
-        own = type_of_schema(schema, is_root=False)
-        variables = {"self": own, "oldSelf": optional_of(own) if rule.get("optionalOldSelf") else own}
+        own = cel.type_of_schema(schema, is_root=False)
+        variables = {"self": own, "oldSelf": cel_types.optional_of(own) if rule.get("optionalOldSelf") else own}
         try:
-            if compile_expression(rule.get("rule", ""), variables).type.name not in ("bool", "dyn"):
+            if cel.compile_expression(rule.get("rule", ""), variables).type.name not in ("bool", "dyn"):
                 yield f"{path}: the rule {rule['rule']!r} must evaluate to a bool"
-        except CompileError as error:
+        except cel.CompileError as error:
             yield f"{path}: the rule does not compile: {error}"
     for name, member in schema.get("properties", {}).items():
         yield from _schema_errors(member, path.child(name))

@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -15,7 +14,7 @@ import msgspec
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
-from sextant._shared.kube.apimachinery.meta import deletion_timestamp, key_of, uid
+from sextant._shared.kube.apimachinery.meta import clone, deletion_timestamp, key_of, uid
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import tracing
 from sextant._shared.kube.client.cache.informer import EventHandler, SharedInformer
@@ -110,7 +109,7 @@ class ReconciledKind:
 
 def decode(kind: type[Any] | None, raw: JSONObject, context: Context[Any]) -> Any:
     """Return a copy of an object for a user's function: an instance of the ``@crd`` class ``kind``, or a dict."""
-    raw = deepcopy(raw)  # msgspec does not copy what is typed Any
+    raw = clone(raw)  # msgspec does not copy what is typed Any
     if kind is None:
         return raw
     try:

@@ -12,7 +12,7 @@ import msgspec
 import orjson
 
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
-from sextant._shared.kube.apimachinery.meta import annotations, controller_of, deletion_timestamp, key_of, uid
+from sextant._shared.kube.apimachinery.meta import annotations, clone, controller_of, deletion_timestamp, key_of, uid
 from sextant._shared.kube.apimachinery.patch import merge
 from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.cache.informer import Deleted, SharedInformer, last_state
@@ -100,7 +100,7 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
     """
 
     if TYPE_CHECKING:
-        status = _StatusOfKind()
+        status: _StatusOfKind = _StatusOfKind()
 
     def __init__(self, surroundings: OperatorDependencies, definition: Definition, raw: JSONObject) -> None:
         self._in = surroundings
@@ -185,7 +185,7 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
                 await cache.wait_for(known[1])
             cached = cache.get(key)
             if cached is not None or cache.is_complete:
-                return deepcopy(cached)
+                return clone(cached)
         return await find(self._in.client, resource, name, space)
 
     async def patch(self, changes: JSONMapping) -> None:
@@ -295,7 +295,8 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
             digest,
             cached["metadata"].get("resourceVersion"),
         ):
-            return deepcopy(cached)
+            unchanged: JSONObject = clone(cached)
+            return unchanged
         writer = self._writer(cache.label if cache else "")
         if adopt:
             written = await writer.adopt(found, wanted)
