@@ -61,7 +61,7 @@ check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budget
 
 native: $(NATIVE) ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
-bench: $(if $(NAME),$(NATIVE),$(VENV)/.stamp) $(if $(filter inference% all,$(NAME)),$(VENV)/.bench) ## measure the compiled form and record it: NAME=store or NAME=all; RECORD=0 only measures
+bench: $(if $(NAME),$(NATIVE),$(VENV)/.stamp) $(if $(filter client% inference% all,$(NAME)),$(VENV)/.bench) ## measure the compiled form and record it: NAME=store or NAME=all; RECORD=0 only measures
 	PYTHONPATH="$(CURDIR)/build/native" $(BIN)/python -m bench $(NAME) $(if $(filter 0,$(RECORD)),,--record)
 
 docs: $(VENV)/.stamp ## regenerate the reference pages, the measured figures and the table of declared paths

@@ -1,0 +1,1 @@
+"""The programs that the group ``client`` measures, one for each library."""
