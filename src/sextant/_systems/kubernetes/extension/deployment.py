@@ -9,6 +9,7 @@ from sextant._shared.foundation.component import Host
 from sextant._shared.foundation.concurrency.periodic import every
 from sextant._shared.foundation.files.atomic import write_if_changed
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.client.controller.webhooks import certificates
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.kube.client.retries import retrying
@@ -49,10 +50,11 @@ def secure_port_fields(port: int) -> JSONObject:
 
 def delegation_grants(name: str) -> list[Grant]:
     """Return the rights with which a ``SecureServer`` has the cluster authenticate and authorize its callers."""
-    reader = ("Role", "extension-apiserver-authentication-reader")
+    # A RoleBinding in kube-system would be narrower, but `kubectl apply -n` refuses an object of another namespace.
+    reading = _named_rule("", "configmaps", "extension-apiserver-authentication", "get")
     return [
         Grant(f"{name}-auth-delegator", existing_role=("ClusterRole", "system:auth-delegator")),
-        Grant(f"{name}-auth-reader", namespace="kube-system", existing_role=reader),
+        Grant(f"{name}-auth-reader", [reading]),
     ]
 
 
@@ -74,8 +76,10 @@ def describe(group: ApiGroup, rules: Sequence[JSONObject], settings: Settings) -
         metadata = {"name": name, "namespace": settings.namespace, "labels": {NAME_LABEL: name}}
         objects.append({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
         arguments.append(f"--service-namespace={settings.namespace}")
-        cluster_rules.append(_updating(APISERVICES.group, APISERVICES.plural, registration["metadata"]["name"]))
-        grants.append(Grant(name, [_updating("", "secrets", name)], settings.namespace))
+        cluster_rules.append(
+            _named_rule(APISERVICES.group, APISERVICES.plural, meta.name(registration), "get", "update")
+        )
+        grants.append(Grant(name, [_named_rule("", "secrets", name, "get", "update")], settings.namespace))
     return Program(
         name,
         arguments,
@@ -87,8 +91,8 @@ def describe(group: ApiGroup, rules: Sequence[JSONObject], settings: Settings) -
     )
 
 
-def _updating(group: str, plural: str, name: str) -> JSONObject:
-    return {"apiGroups": [group], "resources": [plural], "resourceNames": [name], "verbs": ["get", "update"]}
+def _named_rule(group: str, plural: str, name: str, *verbs: str) -> JSONObject:
+    return {"apiGroups": [group], "resources": [plural], "resourceNames": [name], "verbs": list(verbs)}
 
 
 class ServingCertificate:
