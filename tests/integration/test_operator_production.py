@@ -268,3 +268,14 @@ def test_neither_library_is_loaded_by_an_operator():
     program = "import sys, sextant.client.controller; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert {"opentelemetry", "prometheus_client"}.isdisjoint(loaded)
+
+
+def test_the_command_migrate_reports_each_kind(cluster, capsys):
+    app = Operator("pumps")
+    app.reconciler(Pump)(lambda _pump, _ctx: None)
+    command = ["migrate", f"--kubeconfig={cluster.kubeconfig}"]
+    with pytest.raises(SystemExit, match=r"error: .* not found"):
+        app.main(command)
+    cluster.start(app)
+    app.main(command)
+    assert capsys.readouterr().out == "pumps.example.com: only v1 is stored\n"

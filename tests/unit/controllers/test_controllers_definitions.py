@@ -73,3 +73,8 @@ def test_mistakes_in_filters_and_hooks_are_raised_at_registration():
         app.daemon(PODS, labels="a in b")
     with pytest.raises(TypeError, match="must take one argument, the client"):
         app.on_startup(lambda: None)
+
+
+def test_a_version_that_is_not_served_cannot_be_reconciled():
+    with pytest.raises(ValueError, match="Pump has served=False"):
+        Operator("pumps").reconciler(define(served=False))
