@@ -20,7 +20,7 @@ from sextant._tools.dev.pipeline.pipeline import Pipeline
 from sextant._tools.project.builds.options import DevOptions
 from sextant._tools.project.builds.release import Release, read_project
 from sextant._tools.project.deploying.applying import Deployer
-from sextant._tools.project.deploying.removal import HOLDS_DATA
+from sextant._tools.project.deploying.removal import Reason
 from sextant._tools.project.deploying.target import Target
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests import workloads
@@ -189,7 +189,7 @@ async def test_volumes_are_deleted_only_on_request_and_include_those_of_stateful
         await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": name}, "spec": spec}, "default")
     deployer, claim = Deployer(client, "shop", "default"), "persistentvolumeclaim/data-db-0"
     await deployer.adopt_claims()
-    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], {claim: HOLDS_DATA})
+    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], {claim: Reason("it holds data")})
     assert await deployer.prune([], everywhere=True, volumes=True) == ([claim], {})
 
 

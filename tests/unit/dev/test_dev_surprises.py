@@ -11,7 +11,7 @@ from sextant._tools.project.builds.release import read_project
 from sextant._tools.project.deploying import listening
 from sextant._tools.project.deploying.applying import Deployer
 from sextant._tools.project.deploying.ports import Endpoint
-from sextant._tools.project.deploying.removal import HOLDS_DATA
+from sextant._tools.project.deploying.removal import Reason
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests import workloads
 from sextant._tools.project.pipeline.image_advice import replaced_images
@@ -69,7 +69,10 @@ async def test_the_claim_of_a_removed_stateful_set_in_another_namespace_stays_th
     claims = ["persistentvolumeclaim/rows-db-0"]
     assert await namesake.prune([], everywhere=True, volumes=True) == ([], {})
     assert await deployer.prune(applied, everywhere=True) == ([], {})
-    assert await deployer.prune([], everywhere=True) == (["statefulset/db"], dict.fromkeys(claims, HOLDS_DATA))
+    assert await deployer.prune([], everywhere=True) == (
+        ["statefulset/db"],
+        dict.fromkeys(claims, Reason("it holds data")),
+    )
     assert await deployer.prune([], everywhere=True, volumes=True) == (claims, {})
 
 
