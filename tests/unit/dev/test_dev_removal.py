@@ -57,7 +57,7 @@ async def deploy_operator(client, said):
 async def test_the_operator_runs_until_it_has_finalized_its_objects(client):
     said = []
     deployer = await deploy_operator(client, said)
-    pruning = asyncio.create_task(deployer.prune([], everywhere=True, volumes=True))
+    pruning = asyncio.create_task(deployer.prune([], everywhere=True, is_asked=True))
 
     async def is_ending():
         return "deletionTimestamp" in (await client.get(GREETINGS, "world", "default"))["metadata"]
@@ -75,7 +75,7 @@ async def test_an_object_that_stays_is_not_called_deleted_and_keeps_its_operator
     said = []
     deployer = await deploy_operator(client, said)
     with pytest.raises(DevError, match=r"greeting/world is not deleted: .*example\.test/cleanup"):
-        await deployer.prune([], everywhere=True, volumes=True)
+        await deployer.prune([], everywhere=True, is_asked=True)
     assert (said, bool(await find(client, DEPLOYMENTS, "operator", "default"))) == ([], True)
     assert list(await deployer.remove_holders(volumes=True)) == [DEFINITION]
 
@@ -160,6 +160,14 @@ async def test_a_custom_object_goes_only_with_the_volumes(client, scope):
     assert await deployer.remove_holders(volumes=False) == {}
     deleted, spared = await deployer.prune([], everywhere=True, volumes=True)
     assert ({"bucket/photos", "bucket/pictures"} <= set(deleted), spared) == (True, {})
+
+
+@pytest.mark.parametrize(("scope", "kept"), [("Cluster", ["bucket/photos"]), ("Namespaced", [])])
+async def test_deleting_the_project_takes_its_namespaced_custom_objects(client, scope, kept):
+    await deploy(client, "cloud", definition_of("Bucket", scope))
+    deployer, _ = await deploy(client, "shop", obj("example.test/v1", "Bucket", "photos", namespace="default"))
+    _, spared = await deployer.prune([], everywhere=True, is_asked=True)
+    assert list(spared) == kept
 
 
 async def test_a_rollback_keeps_a_new_custom_object(client, caplog):

@@ -89,7 +89,7 @@ class ProjectRemoval(Removal):
         else:
             await _fetch_files(session, None)
             await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
-            await Deployer(session.client, *session.place).prune((), everywhere=True)
+            await Deployer(session.client, *session.place).prune((), everywhere=True, is_asked=True)
             await self._salvaged.collect_last()
 
     async def release_volumes(self) -> None:

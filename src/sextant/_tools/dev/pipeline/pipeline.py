@@ -291,7 +291,9 @@ class Pipeline(ProjectPipeline):
             external = await possibly_external(
                 replace(self.options, directory=folder), claims, anonymous, self.progress
             )
-        deleted, kept = await self._deployer.prune((), everywhere=True, volumes=volumes, external=external)
+        deleted, kept = await self._deployer.prune(
+            (), everywhere=True, volumes=volumes, external=external, is_asked=True
+        )
         is_copied = await self.data.copy_ended(is_removal=True)
         await self.salvaged.collect_last()
         if is_copied and not (deleted or kept):

@@ -216,18 +216,25 @@ class Deployer:
                     await delete_object(self._client, PODS, pod["metadata"]["name"], change.namespace)
 
     async def prune(
-        self, keep: Sequence[Applied], *, everywhere: bool, volumes: bool = False, external: Collection[str] = ()
+        self,
+        keep: Sequence[Applied],
+        *,
+        everywhere: bool,
+        volumes: bool = False,
+        external: Collection[str] = (),
+        is_asked: bool = False,
     ) -> tuple[list[str], dict[str, Reason]]:
         """Delete the project's objects that are not in ``keep``. With ``everywhere``, other namespaces count too.
 
         Without ``volumes``, what may hold data is spared, and so is the project's operator for that.
+        Namespaced custom objects without a sign of data go if the user has asked to delete the project.
         If nothing is kept, operators are asked to stop the objects that own a volume claim.
         A claim that is annotated as external, or named in ``external``, is always spared.
         Return the names of the objects that are gone, and why each of the others is spared.
         """
         uids = {change.obj["metadata"]["uid"] for change in keep}
         await self.adopt_claims(everywhere=everywhere, except_of=uids)
-        return await self._remover().prune(uids, external, everywhere=everywhere, volumes=volumes)
+        return await self._remover().prune(uids, external, everywhere=everywhere, volumes=volumes, is_asked=is_asked)
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """Delete the project's empty namespaces and the like. Return why each other cluster-wide object stays."""

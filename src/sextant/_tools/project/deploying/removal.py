@@ -3,13 +3,14 @@
 Custom objects go first, since their operator may be among the others and has to finalize them. Namespaces,
 CustomResourceDefinitions and PersistentVolumes go last, and only with the project, and only if they hold nothing.
 What another project uses stays, as does what Helm's resource policy keeps. So does what may hold data, unless the
-volumes are to go too.
+volumes are to go too. A namespaced custom object only may hold data, so it goes when the project is deleted.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -57,6 +58,7 @@ from sextant._tools.project.records import list_records
 
 logger = logging.getLogger("sextant.dev")
 
+_SNAPSHOT_GROUPS = ("snapshot.storage.k8s.io", "groupsnapshot.storage.k8s.io")
 _IN_EVERY_NAMESPACE = ("serviceaccount/default", "configmap/kube-root-ca.crt", "configmap/istio-ca-root-cert")
 
 
@@ -126,7 +128,7 @@ class Remover:
         return [one for one in found if self.owner.has(one.obj) and _is_applied(one.metadata)]
 
     async def prune(
-        self, kept_uids: Collection[str], external: Collection[str], *, everywhere: bool, volumes: bool
+        self, kept_uids: Collection[str], external: Collection[str], *, everywhere: bool, volumes: bool, is_asked: bool
     ) -> tuple[list[str], dict[str, Reason]]:
         """Delete the objects other than ``kept_uids``. Return the names of those that are gone, and why others stay."""
         try:
@@ -135,10 +137,11 @@ class Remover:
             if any(released):  # without an owner, they may be the project's own objects
                 unused = await self._unused(kept_uids, everywhere=everywhere)
             pruner = Pruner(self.client, self.discovery)
+            delete = partial(self._delete, pruner=pruner, external=external, volumes=volumes, is_asked=is_asked)
             spared: dict[str, Reason] = {}
             for turn in sorted(set(map(_turn, unused))):
                 due = [one for one in unused if _turn(one) == turn]
-                outcomes = [(one, await self._delete(one, pruner, external, volumes=volumes)) for one in due]
+                outcomes = [(one, await delete(one)) for one in due]
                 await self._wait_for([one for one, reason in outcomes if not reason])
                 spared |= {one.name: reason for one, reason in outcomes if reason}
                 for one, reason in outcomes:
@@ -156,9 +159,9 @@ class Remover:
         return self._deleted, spared
 
     async def prunable(self) -> list[Found]:
-        """Return the objects that ``prune`` may delete if it keeps none, and spares the volumes."""
+        """Return the objects that ``prune`` may delete if it is asked to keep none, and spares the volumes."""
         found = await self._unused((), everywhere=True)
-        return [one for one in found if not (one.is_claim or one.has_keep_policy or may_hold_data(one.resource))]
+        return [one for one in found if not (one.is_claim or one.has_keep_policy) and _goes_with_project(one)]
 
     async def remove_holders(self, *, volumes: bool) -> dict[str, str]:
         """Delete the project's empty namespaces, its CRDs without objects, and its unclaimed PersistentVolumes.
@@ -203,7 +206,9 @@ class Remover:
             return homes == {self.owner.namespace} and is_made_by_dev(one.obj)
         return False
 
-    async def _delete(self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool) -> Reason | None:
+    async def _delete(
+        self, one: Found, pruner: Pruner, external: Collection[str], *, volumes: bool, is_asked: bool
+    ) -> Reason | None:
         """Ask for the deletion of an object, or return why it has to stay."""
         name = one.metadata["name"]
         uid = one.metadata["uid"]
@@ -212,7 +217,7 @@ class Remover:
         if cause := self._use_by_others(one):
             return Reason(cause, "repeat the command once that project is deleted")
         if not volumes:
-            cause = await pruner.prune(*one)
+            cause = await pruner.prune(*one, is_asked=is_asked and _goes_with_project(one))
             return Reason(cause) if cause else None
         if one.is_claim:
             if name in external or meta.annotations(one.obj).get(EXTERNAL_ANNOTATION) == "true":
@@ -376,6 +381,14 @@ def _is_applied(metadata: JSONObject) -> bool:
     """Whether ``dev`` has applied an object. A controller may copy the project's label to what it makes."""
     managers = {entry.get("manager") for entry in metadata.get("managedFields") or ()}
     return FIELD_MANAGER in managers and not metadata.get("ownerReferences")
+
+
+def _goes_with_project(one: Found) -> bool:
+    """Whether an object goes when its project is deleted without volumes, as all do that show no sign of data."""
+    if not may_hold_data(one.resource):
+        return True
+    is_storage = one.resource.group in _SNAPSHOT_GROUPS or STOP_WITH in meta.annotations(one.obj)
+    return one.resource.namespaced and not is_storage
 
 
 def _is_stopped_instead(one: Found, reason: Reason) -> bool:
