@@ -8,17 +8,18 @@ from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObje
 
 
 class VersionConverter:
-    """Finds a resource's served versions and converts objects between them."""
+    """Finds a resource's versions and converts objects between them."""
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry
 
     def others(self, registered: RegisteredResource) -> Iterator[RegisteredResource]:
-        """Yield the other served API versions of a resource."""
+        """Yield the other API versions of a resource, first those that are served."""
         group, version, plural = registered.key
         for sibling in self._registry.all():
             if sibling.key[0] == group and sibling.key[2] == plural and sibling.key[1] != version:
                 yield sibling
+        yield from registered.unserved_versions
 
     async def convert(
         self, obj: JSONObject | None, source: RegisteredResource, target: RegisteredResource

@@ -200,8 +200,15 @@ class CRDController:
         self._served[name] = fingerprint
         keys: list[tuple[str, str, str]] = []
         versions = compile_versions(crd)
-        for version in served_versions(crd):
+        served = served_versions(crd)
+        unserved = [
+            register(self._builder, crd, version, self._calls, versions)[0]
+            for version in definition.versions(crd)
+            if served and not version.get("served")
+        ]
+        for version in served:
             registered, compiled = register(self._builder, crd, version, self._calls, versions)
+            registered.unserved_versions = unserved
             self._versions[registered.key] = compiled
             paths = scale_paths(version)
             self._scales.pop(registered.key, None)

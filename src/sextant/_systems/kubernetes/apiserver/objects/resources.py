@@ -33,6 +33,8 @@ class RegisteredResource:
     deprecation: str = ""
     # By apiVersion, the schemas of a custom resource's other versions, if conversion changes only the apiVersion.
     other_schemas: Mapping[str, Callable[[], Schema]] | None = None
+    # A custom resource's versions that are not served. The rule of a webhook or policy may still name them.
+    unserved_versions: Sequence[RegisteredResource] = ()
 
     @property
     def key(self) -> tuple[str, str, str]:
