@@ -84,8 +84,8 @@ async def test_request_head():
         await client.close()
 
 
-@pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "DELETE", "OPTIONS"])
-async def test_stale_connection_is_retried_once_if_idempotent(method):
+@pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
+async def test_stale_connection_is_retried_once_for_a_read(method):
     reply = OK[:-2] if method == "HEAD" else OK
     async with Scripted([OK, None], [reply]) as server:
         client = HttpClient(server.url)
@@ -95,7 +95,7 @@ async def test_stale_connection_is_retried_once_if_idempotent(method):
         await client.close()
 
 
-@pytest.mark.parametrize("method", ["POST", "PATCH"])
+@pytest.mark.parametrize("method", ["POST", "PATCH", "PUT", "DELETE"])
 async def test_stale_connection_is_not_retried_otherwise(method):
     async with Scripted([OK, None], [OK]) as server:
         client = HttpClient(server.url)

@@ -32,7 +32,8 @@ else:
     h2_pool = DeferredModule("sextant._shared.wire.http.h2_pool")
     h2_requests = DeferredModule("sextant._shared.wire.http.h2_requests")
 
-_IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"})
+_SAFE = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+"""The methods that may be sent twice. A second DELETE could hit an object that has been created again."""
 _OWN_FIELDS = frozenset({"host", "content-length", "transfer-encoding"})
 _WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 _SUSPECT_SILENCE_SECONDS = 5.0
@@ -44,7 +45,7 @@ Pairs = Iterable[tuple[str, str]]
 class HttpClient:
     """A pooling HTTP client for one server: ``https://host:port``, ``http://host:port`` or ``unix:///path``.
 
-    An idempotent request is retried once if its pooled connection was closed before any response data arrived. Other
+    A reading request is retried once if its pooled connection was closed before any response data arrived. Other
     failures are left to the caller, who can check ``TransportError.sent``. After a request or stream whose connection
     seems dead, the idle connections are closed, so that the next request does not meet another dead one.
 
@@ -179,7 +180,7 @@ class HttpClient:
         try:
             return connection, await self._send(connection, method, message, body)
         except BrokenConnectionError as error:
-            if not was_used or connection.has_received or method not in _IDEMPOTENT:
+            if not was_used or connection.has_received or method not in _SAFE:
                 raise self._broken(method, target, error) from error
         connection, _ = await self._pool.take(fresh=True)
         try:
