@@ -3,6 +3,7 @@
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec import Struct
 
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources as r
@@ -17,7 +18,8 @@ from sextant._shared.kube.client.shipping.objects import objects_of
 from sextant._shared.kube.client.shipping.program import Settings
 from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from sextant._tools.testkit.ports import free_port
-from tests.support.disks_operator.app import release
+from sextant.client.controller import CustomResource, DeniedError, Operator, crd
+from tests.support.disks_operator.app import Disk, OldDisk, OldSpec, Status, add_second_release, release
 from tests.support.disks_operator.writer import NEW, OLD
 from tests.support.waits import becomes
 
@@ -35,10 +37,11 @@ class Rollouts:
         self.admin = cluster.client()
         self._account = cluster.client("system:serviceaccount:default:disks", ())
         self._port = port
+        self.releases = {number: release(number) for number in range(3)}
 
     async def apply(self, number, *, cert_manager=False):
         settings = Settings("disks", is_packaged=True, cert_manager=cert_manager)
-        for obj in objects_of(release(number)._blueprint().program(settings), settings):
+        for obj in objects_of(self.releases[number]._blueprint().program(settings), settings):
             if obj["kind"] not in ("Service", "Issuer", "Certificate"):
                 resource = (await Discovery(self.admin).resource_of(obj)).type
                 await self.admin.apply(resource, obj, field_manager="helm")
@@ -49,7 +52,7 @@ class Rollouts:
 
     def replica(self, number, **options):
         options = WebhookOptions(f"127.0.0.{number + 1}", self._port, "default", revision=f"r{number}", **options)
-        return release(number).serving(self._account, installs=False, webhooks=options)
+        return self.releases[number].serving(self._account, installs=False, webhooks=options)
 
     @asynccontextmanager
     async def started(self, number):
@@ -96,7 +99,7 @@ async def rollouts(monkeypatch):
         yield Rollouts(cluster, port)
 
 
-async def test_what_is_new_waits_for_the_old_pods_and_goes_before_they_return(rollouts):
+async def test_what_is_new_waits_for_the_old_pods_and_fails_no_write_when_they_return(rollouts):
     async with rollouts.started(1), rollouts.started(2) as second:
         for number in (1, 2):
             await rollouts.route_to(number)
@@ -109,10 +112,14 @@ async def test_what_is_new_waits_for_the_old_pods_and_goes_before_they_return(ro
         await rollouts.assert_checked()
         name = (await rollouts.admin.create(NEW, disk(gigabytes=2), "default"))["metadata"]["name"]
     async with rollouts.replica(2), rollouts.started(1):
-        assert await rollouts.live() == FIRST
+        assert await rollouts.live() == ("v1", SECOND[1])
         for number in (2, 1):
             await rollouts.route_to(number)
             await rollouts.assert_checked()
+        await rollouts.admin.create(OLD, disk(size=0), "default")
+        await rollouts.admin.create(r.CONFIGMAPS, {"metadata": {"name": "c", "labels": {"disks": ""}}}, "default")
+        await rollouts.remove_pod(2)
+        await becomes(rollouts.live, FIRST)
         managers = (await rollouts.admin.get(OLD, name, "default"))["metadata"]["managedFields"]
         assert {entry["apiVersion"] for entry in managers} == {"example.com/v1"}
 
@@ -148,8 +155,8 @@ async def test_a_release_that_cannot_read_what_is_stored_does_not_start_and_with
         assert await rollouts.live() == SECOND
 
 
-@pytest.mark.parametrize(("number", "error"), [(1, "too large"), (2, "failed calling webhook")])
-async def test_a_path_of_another_release_is_answered_by_its_one_successor_or_fails(rollouts, number, error):
+@pytest.mark.parametrize("number", [1, 2])
+async def test_a_validator_of_another_release_is_answered_by_all_for_its_kind(rollouts, number):
     async with rollouts.started(1):
         live = await rollouts.admin.get(VALIDATING, "disks")
     live["webhooks"][0]["name"] = "limit-0.disks.sextant.dev"
@@ -159,8 +166,7 @@ async def test_a_path_of_another_release_is_answered_by_its_one_successor_or_fai
     await rollouts.apply(0)
     await rollouts.route_to(number)
     async with rollouts.started(number):
-        with pytest.raises(StatusError, match=error):
-            await rollouts.admin.create(OLD, disk(size=500), "default")
+        await rollouts.assert_checked()
         await rollouts.remove_pod(0)
         await becomes(rollouts.live, FIRST if number == 1 else SECOND)
 
@@ -173,3 +179,105 @@ async def test_the_certificate_may_come_from_a_folder(rollouts, tmp_path):
     await rollouts.route_to(2)
     async with rollouts.replica(2, certificate_directory=tmp_path):
         await rollouts.assert_checked()
+
+
+def with_validators(app, kind, *names):
+    """Add validators that refuse a large disk, or only allow it if their name ends in "lax"."""
+    for name in names:
+
+        async def check(disk, _request, name=name):
+            if max(disk["spec"].values()) > 100 and not name.endswith("lax"):
+                raise DeniedError("too large")
+
+        check.__name__ = name
+        app.validator(kind)(check)
+    return app
+
+
+async def assert_limited(rollouts, resource=OLD, field="size"):
+    await rollouts.admin.create(resource, disk(**{field: 4}), "default")
+    with pytest.raises(StatusError, match="too large"):
+        await rollouts.admin.create(resource, disk(**{field: 500}), "default")
+
+
+async def test_a_replica_that_starts_and_crashes_leaves_the_old_validators_in_force(rollouts):
+    rollouts.releases[1] = with_validators(release(0), OldDisk, "limit", "lax")
+    rollouts.releases[2] = with_validators(release(0), OldDisk, "lax")
+    await rollouts.route_to(1)
+    async with rollouts.started(1):
+        async with rollouts.started(2):
+            pass
+        await assert_limited(rollouts)
+
+
+async def test_validators_that_are_replaced_in_a_new_version_check_every_write(rollouts):
+    add_second_release(app := release(0))
+    rollouts.releases[2] = with_validators(app, Disk, "maximum")
+    async with rollouts.started(1):
+        async with rollouts.started(2):
+            pass
+        async with rollouts.replica(2):  # the second replica finds what the first has left
+            for number in (1, 2):
+                await rollouts.route_to(number)
+                await assert_limited(rollouts)
+
+
+async def test_a_validator_that_moves_to_a_new_version_without_converters_lets_nothing_through(rollouts):
+    @crd(group="example.com", kind="Disk", version="v2", storage=False)
+    class Twin(CustomResource[OldSpec, Status]): ...
+
+    rollouts.releases[2] = with_validators(release(0), Twin, "limit")
+    async with rollouts.started(1), rollouts.started(2):
+        await rollouts.route_to(1)
+        await assert_limited(rollouts)
+        await rollouts.route_to(2)
+        with pytest.raises(StatusError, match="failed calling webhook"):
+            await rollouts.admin.create(OLD, disk(size=500), "default")
+
+
+async def test_a_validator_of_a_version_that_is_not_served_checks_the_others(rollouts):
+    @crd(group="example.com", kind="Disk", served=False, storage=False)
+    class Retired(CustomResource[OldSpec, Status]): ...
+
+    @crd(group="example.com", kind="Disk", version="v2")
+    class Current(CustomResource[OldSpec, Status]): ...
+
+    rollouts.releases[1] = app = with_validators(Operator("disks"), Retired, "limit")
+    app.reconciler(Current)(lambda _disk, _ctx: None)
+    await rollouts.route_to(1)
+    async with rollouts.started(1):
+        await assert_limited(rollouts, NEW)
+
+
+async def test_a_rollback_keeps_the_values_of_fields_that_its_release_does_not_know(rollouts):
+    class Encrypted(Struct):
+        size: int
+        key: str
+        cipher: str = "aes"
+
+    @crd(group="example.com", kind="Disk")
+    class EncryptedDisk(CustomResource[Encrypted, Status]): ...
+
+    rollouts.releases[1] = Operator("disks")
+    rollouts.releases[1].reconciler(EncryptedDisk)(lambda _disk, _ctx: None)
+    async with rollouts.started(1):
+        name = (await rollouts.admin.create(OLD, disk(size=2, key="k"), "default"))["metadata"]["name"]
+    await rollouts.remove_pod(1)
+    async with rollouts.started(0):
+        written = await rollouts.admin.patch(OLD, name, {"status": {"release": 0}}, "default", subresource="status")
+        assert written["spec"] == {"size": 2, "key": "k", "cipher": "aes"}
+        assert (await rollouts.admin.create(OLD, disk(size=2), "default"))["spec"] == {"size": 2}
+
+
+@pytest.mark.parametrize("count", [1, 2])
+async def test_a_mutator_of_another_release_is_answered_by_its_one_successor_or_fails(rollouts, count):
+    rollouts.releases[2] = app = release(0)
+    for _ in range(count):
+        app.mutator(OldDisk)(lambda disk, _request: disk["spec"].update(size=7))
+    await rollouts.route_to(2)
+    async with rollouts.started(1), rollouts.started(2):
+        if count == 1:
+            assert (await rollouts.admin.create(OLD, disk(size=3), "default"))["spec"] == {"size": 7}
+        else:
+            with pytest.raises(StatusError, match="failed calling webhook"):
+                await rollouts.admin.create(OLD, disk(size=3), "default")

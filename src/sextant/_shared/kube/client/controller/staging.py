@@ -3,10 +3,10 @@
 Helm and kubectl apply all objects at once, while pods are replaced one by one. So a chart leaves the order to the
 replicas, which follow two rules:
 
-- Before a replica becomes ready, it withdraws the webhooks and versions that it does not serve.
+- Before a replica becomes ready, it withdraws the versions that it does not serve, and stands in for the webhooks.
 - It publishes its own only when every pod is of its revision.
 
-A rollback is a rollout like any other. One that never gets a running pod changes nothing.
+A rollback is a rollout like any other. One that never gets a running pod changes nothing, and none drops a field.
 """
 
 import asyncio
@@ -23,6 +23,7 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.controller import withdrawal
 from sextant._shared.kube.client.controller.deployment import Blueprint
+from sextant._shared.kube.client.controller.live_definitions import with_live_fields
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
 from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions, WebhookServer
 from sextant._shared.kube.client.lookup import find
@@ -107,7 +108,7 @@ class Staging:
             annotations = {withdrawal.DIGEST_ANNOTATION: _digest(definition)}
             wanted = wanted | {"metadata": wanted["metadata"] | {"annotations": annotations}}
             if live := await find(self._client, CUSTOMRESOURCEDEFINITIONS, meta.name(definition)):
-                await self._write(CUSTOMRESOURCEDEFINITIONS, wanted, live)
+                await self._write(CUSTOMRESOURCEDEFINITIONS, with_live_fields(wanted, live), live)
             else:
                 missing.append(wanted)
         await self._publish_webhooks()

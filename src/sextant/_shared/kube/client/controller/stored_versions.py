@@ -7,6 +7,7 @@ from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import StatusError
+from sextant._shared.kube.client.controller.live_definitions import served_resource
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant._shared.kube.client.rest import RestClient, Selection
 
@@ -29,7 +30,10 @@ async def migrate(client: RestClient, definition: JSONObject) -> str:
     retired = [stored for stored in installed["status"]["storedVersions"] if stored != version]
     if not retired:
         return f"{name}: only {version} is stored"
-    count = await _rewrite_objects(client, _served_resource(installed))
+    resource = served_resource(installed)
+    if resource is None:
+        raise MigrationError(f"no version of {name} is served, so its objects cannot be stored again: serve one")
+    count = await _rewrite_objects(client, resource)
     latest = await _installed(client, name, version)
     precondition = {"resourceVersion": latest["metadata"]["resourceVersion"]}
     patch = {"metadata": precondition, "status": {"storedVersions": [version]}}
@@ -63,11 +67,3 @@ async def _rewrite_objects(client: RestClient, resource: ResourceType) -> int:
 
 def _storage_version(definition: JSONObject) -> str:
     return next(str(version["name"]) for version in definition["spec"]["versions"] if version["storage"])
-
-
-def _served_resource(definition: JSONObject) -> ResourceType:
-    """Return the resource in its storage version or, if that is not served, in another."""
-    spec = definition["spec"]
-    version = max(spec["versions"], key=lambda one: (one["served"], one["storage"]))
-    names = spec["names"]
-    return ResourceType(spec["group"], version["name"], names["plural"], names["kind"], spec["scope"] == "Namespaced")

@@ -1,7 +1,7 @@
-"""Takes out of the cluster the webhooks and CRD versions that a starting replica cannot serve. See ``staging``."""
+"""Takes out of the cluster the CRD versions and webhooks that a starting replica cannot answer. See ``staging``."""
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
@@ -10,6 +10,7 @@ from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import StatusError, suppress_status
 from sextant._shared.kube.client.controller.deployment import Blueprint
+from sextant._shared.kube.client.controller.live_definitions import served_resource
 from sextant._shared.kube.client.controller.webhooks import succession
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
 from sextant._shared.kube.client.controller.webhooks.server import WebhookServer
@@ -35,7 +36,7 @@ async def settle(client: RestClient) -> None:
 
 
 async def withdraw(client: RestClient, blueprint: Blueprint, server: WebhookServer) -> None:
-    """Reduce the operator's admission configurations and CRDs to what this release serves.
+    """Reduce the operator's admission configurations and CRDs to what this replica can answer.
 
     Raises:
         UnknownStoredVersionError: a version cannot be withdrawn. Nothing has been changed.
@@ -46,7 +47,10 @@ async def withdraw(client: RestClient, blueprint: Blueprint, server: WebhookServ
     definitions = list(filter(None, found))
     for live in definitions:
         _check_stored_versions(live, known[meta.name(live)])
-    await _withdraw_webhooks(client, blueprint, server)
+    if blueprint.webhooks:
+        await _stand_in_for_webhooks(client, blueprint, server, known)
+    else:
+        await _delete_webhooks(client, blueprint.name)
     for live in definitions:
         name = meta.name(live)
         is_converted = name in blueprint.webhooks.converted
@@ -67,25 +71,33 @@ def _check_stored_versions(live: JSONObject, known: set[str]) -> None:
         )
 
 
-async def _withdraw_webhooks(client: RestClient, blueprint: Blueprint, server: WebhookServer) -> None:
-    webhooks = blueprint.webhooks
-    own = {one["kind"]: one["webhooks"] for one in webhooks.configurations(server.target, blueprint.watched_namespace)}
+async def _stand_in_for_webhooks(
+    client: RestClient, blueprint: Blueprint, server: WebhookServer, known: Mapping[str, set[str]]
+) -> None:
+    """Have ``server`` answer the live webhooks, and move those to the ``known`` versions."""
+    configurations = blueprint.webhooks.configurations(server.target, blueprint.watched_namespace)
+    entries_by_kind = {one["kind"]: one["webhooks"] for one in configurations}
     for kind, resource in CONFIGURATIONS.items():
         live = await find(client, resource, blueprint.name)
         if live is None:
             continue
         entries = live.get("webhooks") or []
-        kept = succession.kept_entries(entries, own.get(kind, []), webhooks.reads)
-        server.successors |= succession.successors(entries, own.get(kind, []))
-        if kept == entries:
-            continue
-        if kept:
-            await client.update(resource, live | {"webhooks": kept})
-        else:
-            with suppress_status(404):
-                await client.delete(resource, blueprint.name)
-        logger.info("withdrew what this release does not serve from %s %s", kind, blueprint.name)
-        await settle(client)
+        own = entries_by_kind.get(kind, [])
+        stand_ins = succession.mutating_stand_ins if kind.startswith("Mutating") else succession.validating_stand_ins
+        server.stand_ins |= stand_ins(entries, own)
+        moved = [succession.in_known_versions(entry, own, known) for entry in entries]
+        if moved != entries:
+            await client.update(resource, live | {"webhooks": moved})
+            logger.info("moved the webhooks of %s %s to this release's versions", kind, blueprint.name)
+            await settle(client)
+
+
+async def _delete_webhooks(client: RestClient, name: str) -> None:
+    for kind, resource in CONFIGURATIONS.items():
+        with suppress_status(404):
+            await client.delete(resource, name)
+            logger.info("deleted %s %s, as this release has no webhooks", kind, name)
+            await settle(client)
 
 
 async def _withdraw_versions(
@@ -99,7 +111,7 @@ async def _withdraw_versions(
     (live["metadata"].get("annotations") or {}).pop(DIGEST_ANNOTATION, None)
     await client.update(CUSTOMRESOURCEDEFINITIONS, live)
     await settle(client)
-    if unknown and (resource := _served_resource(live)):
+    if unknown and (resource := served_resource(live)):
         await _relabel_field_managers(client, resource, namespace, unknown)
     live = await client.get(CUSTOMRESOURCEDEFINITIONS, name)
     live["spec"]["versions"] = [version for version in live["spec"]["versions"] if version["name"] in known]
@@ -108,16 +120,6 @@ async def _withdraw_versions(
     await client.update(CUSTOMRESOURCEDEFINITIONS, live)
     logger.info("withdrew what this release does not serve from %s", name)
     await settle(client)
-
-
-def _served_resource(definition: JSONObject) -> ResourceType | None:
-    """Return the resource in a served version: the stored one if possible, which needs no conversion."""
-    spec = definition["spec"]
-    version = max(spec["versions"], key=lambda one: (one["served"], one["storage"]))
-    if not version["served"]:
-        return None
-    names = spec["names"]
-    return ResourceType(spec["group"], version["name"], names["plural"], names["kind"], spec["scope"] == "Namespaced")
 
 
 async def _relabel_field_managers(client: RestClient, resource: ResourceType, namespace: str, gone: set[str]) -> None:

@@ -38,12 +38,6 @@ class Webhooks:
         """The names of the definitions that have converters."""
         return sorted({converter.source.group_resource for converter in self.converters})
 
-    def reads(self, sending: JSONObject, own: JSONObject) -> bool:
-        """Whether a function with the admission rule ``own`` can be given the objects that ``sending`` selects."""
-        converted = {(step.source.group, step.source.plural, step.source.version) for step in self.converters}
-        sent = (sending["apiGroups"][0], sending["resources"][0], sending["apiVersions"][0])
-        return sending["apiVersions"] == own["apiVersions"] or sent in converted
-
     def in_cluster(self, namespace: str) -> JSONObject:
         """Return the clientConfig, without a path, of the operator deployed in ``namespace``."""
         return {"service": {"namespace": namespace, "name": self.service}}

@@ -2,6 +2,7 @@
 
 import base64
 import logging
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -77,8 +78,8 @@ class WebhookServer:
         self._file = Path()
         self._is_draining = False
         self.target: JSONObject = {}
-        self.successors: dict[str, str] = {}
-        """For the paths of another release's webhooks, those of the renamed functions that answer them."""
+        self.stand_ins: dict[str, list[str]] = {}
+        """For each path of another release's webhooks, those of the functions that answer it; see ``succession``."""
 
     async def start(self, host: Host) -> None:
         options = self._options
@@ -173,29 +174,41 @@ class WebhookServer:
                 await self._client.update(resource, obj)
 
     async def _handle(self, request: Request) -> Response:
-        path = self.successors.get(request.path, request.path)
-        hook = next((hook for hook in self._webhooks.hooks if hook.path == path), None)
-        if request.method != "POST" or (hook is None and request.path != "/convert"):
+        paths = self.stand_ins.get(request.path, [request.path])
+        hooks = [hook for hook in self._webhooks.hooks if hook.path in paths]
+        if request.method != "POST" or not (hooks or request.path == "/convert" or request.path in self.stand_ins):
             return not_found()
-        return await measured_webhook(path, self._answer(request, hook), self._client.clock)
+        respond = self._convert if request.path == "/convert" else partial(self._review, hooks)
+        return await measured_webhook(request.path, self._answer(request, respond), self._client.clock)
 
-    async def _review(self, hook: AdmissionHook, asked: JSONObject) -> JSONObject:
-        """Ask the function, unless a replica withdraws a version: that must reach objects which are invalid by now."""
+    async def _convert(self, asked: JSONObject) -> JSONObject:
+        return convert(self._webhooks.converters, asked)
+
+    async def _review(self, hooks: Sequence[AdmissionHook], asked: JSONObject) -> JSONObject:
+        """Ask the functions until one refuses. At most one of them may mutate."""
+        response: JSONObject = {"allowed": True}
+        if self._is_withdrawal(asked):
+            return response
+        for hook in hooks:
+            if response["allowed"] and asked["operation"] in hook.operations:
+                response = await hook.review(asked, self._client, self._webhooks.converters)
+        return response
+
+    def _is_withdrawal(self, asked: JSONObject) -> bool:
+        """Whether a replica withdraws a version from an object, which must succeed even if that is invalid by now."""
         account = f"system:serviceaccount:{self._options.namespace}:{self._webhooks.name}"
-        is_replica = self._options.revision and (asked.get("userInfo") or {}).get("username") == account
-        if is_replica and changes_only_managed_fields(asked):
-            return {"allowed": True}
-        return await hook.review(asked, self._client, self._webhooks.converters)
+        is_replica = bool(self._options.revision) and (asked.get("userInfo") or {}).get("username") == account
+        return is_replica and changes_only_managed_fields(asked)
 
-    async def _answer(self, request: Request, hook: AdmissionHook | None) -> Response:
-        """Answer an admission review or, without a ``hook``, a conversion review."""
+    async def _answer(self, request: Request, respond: Callable[[JSONObject], Awaitable[JSONObject]]) -> Response:
+        """Answer an admission or conversion review with what ``respond`` makes of its request."""
         try:
             review = msgspec.json.decode(await request.body(_MAX_REVIEW_BYTES), type=_Review)
         except (msgspec.DecodeError, RecursionError) as error:
             return text_page(400, f"not a review: {error}")
         asked = review.request
         try:
-            response = await self._review(hook, asked) if hook else convert(self._webhooks.converters, asked)
+            response = await respond(asked)
         except Exception as error:  # the API server applies the failure policy
             logger.exception("webhook %s failed: %r", request.path, error)  # noqa: TRY401 - a test's report has no trace
             return text_page(500, f"{type(error).__name__}: {error}")

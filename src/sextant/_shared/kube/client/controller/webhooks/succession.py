@@ -1,44 +1,50 @@
-"""Compares the entries of a live admission configuration with a starting replica's own. No I/O."""
+"""Decides how a starting replica answers the admission webhooks of another release. No I/O.
 
-from collections.abc import Callable, Sequence
+Those stay in force until the rollout has ended, since the replica may crash and leave the old ones to go on.
+"""
+
+from collections.abc import Mapping, Sequence
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 
-type Reads = Callable[[JSONObject, JSONObject], bool]
-"""Whether the webhook of the second rule can be given the objects that the first rule sends."""
+
+def validating_stand_ins(live: Sequence[JSONObject], own: Sequence[JSONObject]) -> dict[str, list[str]]:
+    """Map each path that this release lacks to all its own for the same resource: any may have taken over the check."""
+    return {_path(entry): _paths_for(entry, own) for entry in _absent(live, own)}
 
 
-def kept_entries(live: Sequence[JSONObject], own: Sequence[JSONObject], reads: Reads) -> list[JSONObject]:
-    """Return the entries that may stay in force while replicas of both releases get requests.
+def mutating_stand_ins(live: Sequence[JSONObject], own: Sequence[JSONObject]) -> dict[str, list[str]]:
+    """Map each path that this release lacks to that of its renamed webhook, or to none if the webhook was removed.
 
-    An entry that this release lacks goes, unless the release has a new one for the same resource: the function may
-    have been renamed, and the resource must not go unchecked.
+    Webhooks count as renamed if, for one resource, as many have come as have gone. With another number their paths are
+    left out, and the failure policy applies: a mutation must be neither skipped nor repeated.
     """
-    by_path = {_path(entry): entry for entry in own}
-    inherited = successors(live, own)
-    newly_guarded = {_resource(entry) for entry in _absent(own, live)}
-    kept = []
-    for entry in live:
-        if answering := by_path.get(inherited.get(_path(entry), _path(entry))):
-            is_readable = reads(entry["rules"][0], answering["rules"][0])
-            kept.append(entry if is_readable else entry | {"rules": answering["rules"]})
-        elif _resource(entry) in newly_guarded:  # this replica answers 404, so the entry's failure policy applies
-            kept += [entry, *(new for new in _absent(own, [*live, *kept]) if _resource(new) == _resource(entry))]
-    return kept
-
-
-def successors(live: Sequence[JSONObject], own: Sequence[JSONObject]) -> dict[str, str]:
-    """Map the paths of renamed webhooks to their new ones.
-
-    Webhooks count as renamed if, for one resource and the same operations, as many have come as have gone.
-    """
-    gone = _paths_by_subject(_absent(live, own))
-    come = _paths_by_subject(_absent(own, live))
-    found: dict[str, str] = {}
-    for subject, paths in gone.items():
-        if len(paths) == len(come.get(subject, ())):
-            found.update(zip(paths, come[subject], strict=True))
+    gone = _absent(live, own)
+    come = _absent(own, live)
+    found: dict[str, list[str]] = {}
+    for entry in gone:
+        old_paths = _paths_for(entry, gone)
+        new_paths = _paths_for(entry, come)
+        if not new_paths:
+            found[_path(entry)] = []
+        elif len(new_paths) == len(old_paths):
+            found[_path(entry)] = [new_paths[old_paths.index(_path(entry))]]
     return found
+
+
+def in_known_versions(entry: JSONObject, own: Sequence[JSONObject], known: Mapping[str, set[str]]) -> JSONObject:
+    """Return a live entry that goes on matching when the versions that are not ``known`` are withdrawn.
+
+    ``known`` has this release's versions by the name of their CRD. The entry gets all of them, since some may not be
+    published yet, and a rule for only such a version matches no request.
+    """
+    if not _paths_for(entry, own):
+        return entry
+    [rule] = entry["rules"]
+    versions = known.get(f"{rule['resources'][0]}.{rule['apiGroups'][0]}")
+    if versions is None or set(rule["apiVersions"]) <= {*versions, "*"}:
+        return entry
+    return entry | {"rules": [rule | {"apiVersions": sorted(versions)}]}
 
 
 def _absent(entries: Sequence[JSONObject], others: Sequence[JSONObject]) -> list[JSONObject]:
@@ -47,12 +53,9 @@ def _absent(entries: Sequence[JSONObject], others: Sequence[JSONObject]) -> list
     return [entry for entry in entries if _path(entry) not in paths]
 
 
-def _paths_by_subject(entries: Sequence[JSONObject]) -> dict[tuple[str, ...], list[str]]:
-    found: dict[tuple[str, ...], list[str]] = {}
-    for entry in entries:
-        operations = sorted(operation for rule in entry.get("rules") or () for operation in rule["operations"])
-        found.setdefault((*_resource(entry), *operations), []).append(_path(entry))
-    return found
+def _paths_for(entry: JSONObject, candidates: Sequence[JSONObject]) -> list[str]:
+    """Return the paths of the ``candidates`` that are for the same resource as ``entry``."""
+    return [_path(candidate) for candidate in candidates if _resource(candidate) == _resource(entry)]
 
 
 def _path(entry: JSONObject) -> str:
