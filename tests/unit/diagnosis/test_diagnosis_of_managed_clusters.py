@@ -286,6 +286,25 @@ def test_any_controllers_error_since_the_last_edit_is_named(status, level, age, 
     assert [one.cause for one in found] == [cause] * bool(cause)
 
 
+@pytest.mark.parametrize(
+    ("status", "reason", "age", "cause"),
+    [
+        ({"status": {"size": 1}}, "TerminalError", 2, "its operator has given up on it since its last edit: too big"),
+        ({"status": {"size": 1}}, "ReconcileFailed", 2, "a reconcile has failed since its last edit: too big"),
+        ({}, "TerminalError", 2, "its operator has given up on it since its last edit: too big"),
+        ({"status": {"size": 1}}, "TerminalError", 100, ""),
+        ({"status": {"observedGeneration": 2}}, "ReconcileFailed", 2, ""),
+    ],
+)
+def test_a_failure_that_only_an_event_shows_is_named_at_once(status, reason, age, cause):
+    metadata = {"generation": 2, "managedFields": [{"manager": "helm", "time": ago(5)}]}
+    thing = obj("Thing", "a", "example.com/v1", metadata=metadata, **status)
+    failure = event("Thing", "a", reason, "too big", age, "Warning")
+    failure["involvedObject"]["apiVersion"] = "example.com/v1"
+    found = diagnose(with_custom(thing, failure), ObjectRef("Thing", "shop", "a"))
+    assert [one.cause for one in found] == [cause] * bool(cause)
+
+
 def test_a_failing_condition_does_not_hide_that_the_generation_is_new():
     ready = {"type": "Ready", "status": "False", "message": "no such bucket", "lastTransitionTime": ago(600)}
     status = {"observedGeneration": 1, "conditions": [ready]}

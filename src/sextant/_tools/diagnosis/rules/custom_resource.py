@@ -12,6 +12,8 @@ from sextant._tools.diagnosis.wording import from_condition, from_event, kubectl
 
 _GRACE_SECONDS = 20
 _FAILING = (("Ready", "False"), ("Available", "False"), ("Degraded", "True"), ("Stalled", "True"))
+_FAILURE_EVENTS = {"TerminalError": "its operator has given up on it", "ReconcileFailed": "a reconcile has failed"}
+"""By the event's reason, what an operator of ``client.controller`` reports of a kind that it does not define."""
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
@@ -42,6 +44,10 @@ def _unreconciled(
         reason = shorten(str(failing.get("message") or failing.get("reason")))
         finding = _operator_finding(obj, f"the {obj['kind']} is not ready: {reason}", failing)
         yield _with_event(_with_generation(finding, obj), error)
+    elif error and error.get("reason") in _FAILURE_EVENTS and "observedGeneration" not in status:
+        # Only information, since no event tells of a later success.
+        cause = f"{_FAILURE_EVENTS[error['reason']]} since its last edit: {shorten(error['message'])}"
+        yield _with_event(_operator_finding(obj, cause, None, "info"), error)
     elif _seconds_since_edit(snapshot, obj) > _GRACE_SECONDS and not meta.deletion_timestamp(obj):
         for finding in _stale(obj, status, conditions):
             cause = f"{finding.cause}: {shorten(error['message'])}" if error else finding.cause
