@@ -9,9 +9,11 @@ from sextant._shared.kube.client.controller.custom import CustomResource, crd
 from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.controller.ownership import NotOwnedError
 from sextant._shared.kube.client.resources import CONFIGMAPS
+from sextant.client.types import CLUSTERROLES
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 SITES = "/apis/example.com/v1/namespaces/default/sites"
+CLUSTER_ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 
 
 @crd(group="example.com")
@@ -208,3 +210,74 @@ def test_an_object_that_is_replaced_between_the_check_and_the_deletion_stays(clu
     cluster.apply(site(other=""))
     operator.settle()
     assert stored(cluster) == ("theirs", [])
+
+
+def neighbour(cluster, namespace, **spec):
+    """Create a Site with the usual name in a new namespace."""
+    cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
+    cluster.apply({**site(**spec), "metadata": {"name": "a", "namespace": namespace}})
+
+
+def neighbours_failure(cluster, namespace):
+    found = cluster.call("GET", f"/apis/example.com/v1/namespaces/{namespace}/sites/a")
+    return "".join(condition["message"] for condition in found.get("status", {}).get("conditions", ()))
+
+
+@pytest.mark.parametrize(("first", "owner"), [("north", "Site north/a"), ("default", "Site a")])
+def test_an_owner_in_another_namespace_does_not_overwrite_an_object(cluster, first, owner):
+    operator = cluster.start(publishing(namespace="default"), rbac=True)
+    for namespace in (first, "south"):
+        neighbour(cluster, namespace, value=namespace)
+        operator.settle()
+    assert stored(cluster)[0] == first
+    assert f"belongs to {owner}" in neighbours_failure(cluster, "south")
+
+
+@pytest.mark.parametrize("first", ["north", "default"])
+def test_an_owner_in_another_namespace_does_not_delete_an_object(cluster, first):
+    app = Operator("sites")
+
+    @app.reconciler(Site, owns=[CONFIGMAPS])
+    async def publish(site, ctx):
+        if "value" in site.spec:
+            await ctx.apply(config_map(site.spec["value"], namespace="default"))
+        else:
+            await ctx.delete(CONFIGMAPS, "m", "default")
+
+    operator = cluster.start(app)
+    neighbour(cluster, first, value="mine")
+    operator.settle()
+    neighbour(cluster, "south")
+    operator.settle()
+    assert exists(cluster)
+    neighbour(cluster, first, other="")
+    operator.settle()
+    assert not exists(cluster)
+
+
+def test_an_object_without_an_owner_is_shared_across_namespaces(cluster):
+    operator = cluster.start(publishing(namespace="default", ownerReferences=[]))
+    for namespace in ("north", "south"):
+        neighbour(cluster, namespace, value=namespace)
+        operator.settle()
+        assert stored(cluster) == (namespace, [])
+
+
+@pytest.mark.parametrize("is_namespaced", [True, False], ids=["in another namespace", "cluster-scoped"])
+def test_a_deleted_child_outside_its_owners_namespace_is_restored(cluster, is_namespaced):
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "m"}, "rules": []}
+    child = config_map("mine", namespace="kube-public") if is_namespaced else role
+    path = "/api/v1/namespaces/kube-public/configmaps/m" if is_namespaced else f"{CLUSTER_ROLES}/m"
+    app = Operator("sites")
+
+    @app.reconciler(Site, owns=[CONFIGMAPS, CLUSTERROLES])
+    async def publish(_site, ctx):
+        await ctx.apply(child)
+
+    operator = cluster.start(app)
+    cluster.apply(site())
+    operator.settle()
+    cluster.call("DELETE", path)
+    operator.settle()
+    metadata = cluster.call("GET", path)["metadata"]
+    assert (metadata["annotations"], metadata.get("ownerReferences")) == ({"sextant.dev/owner": "Site default/a"}, None)

@@ -19,12 +19,30 @@ from sextant._shared.kube.client.rest import DeleteOptions, RestClient
 _NO_OBJECTS_VERSION: Final = "1"
 """The revision of an empty store. An apply ignores the version if it creates, and otherwise fails with a conflict."""
 _CREATOR_ANNOTATION: Final = "sextant.dev/created-by"
+OWNER_ANNOTATION: Final = "sextant.dev/owner"
+"""Names the owner, as ``KIND NAMESPACE/NAME``, of an object that cannot have an owner reference to it."""
 _ATTEMPTS: Final = 5
 _LABELLED_LIKE_THEIR_PODS: Final = ("jobs.batch", "replicationcontrollers")
 
 
 class NotOwnedError(SextantError):
     """An object that was to be applied or deleted is somebody else's. The reconcile is retried with back-off."""
+
+
+def can_reference(owner: JSONObject, namespace: str) -> bool:
+    """Whether an object in ``namespace``, or a cluster-scoped one for "", may have an owner reference to ``owner``."""
+    return meta.namespace(owner) in ("", namespace)
+
+
+def owner_name(owner: JSONObject, namespace: str) -> str:
+    """Return how an object in ``namespace`` names ``owner``: with the owner's namespace only if that is another."""
+    return f"{owner['kind']} {meta.name(owner) if can_reference(owner, namespace) else meta.key_of(owner)}"
+
+
+def annotated_owner_keys(kind: str, obj: JSONObject) -> tuple[str, ...]:
+    """Return the work queue key of the owner in `OWNER_ANNOTATION`, if that is of the given ``kind``."""
+    found, _, key = meta.annotations(obj).get(OWNER_ANNOTATION, "").partition(" ")
+    return (key,) if found == kind else ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +71,7 @@ class OwnerWriter:
         """
         attempts_left = _ATTEMPTS
         while live := await find(self.client, resource, name, namespace):
-            if not self._owns(live, {"kind": self.owner["kind"], "name": meta.name(self.owner)}):
+            if not self._owns(live, owner_name(self.owner, meta.namespace(live))):
                 raise NotOwnedError(
                     f"{_whose(resource, live)}: catch NotOwnedError to leave it, or delete it with ctx.client.delete"
                 )
@@ -79,7 +97,7 @@ class OwnerWriter:
         live = cached if cached and self._has_reference(cached) else await self._read(resource, wanted)
         attempts_left = _ATTEMPTS
         while True:
-            if live is not None and not self._owns(live, meta.controller_of(wanted)):
+            if live is not None and not self._owns(live, _owner_of(wanted)):
                 if _has_no_fields(wanted):  # such as a Namespace, which only has to exist
                     return live
                 raise NotOwnedError(_refusal(resource, live))
@@ -101,7 +119,7 @@ class OwnerWriter:
     async def _write(self, resource: ResourceType, wanted: JSONObject, live: JSONObject | None) -> JSONObject:
         metadata = _precondition(live) | wanted["metadata"]
         if _has_no_fields(wanted):  # without a field, the API server would not record who has applied it
-            metadata["annotations"] = {_CREATOR_ANNOTATION: self.operator}
+            metadata["annotations"] = {**meta.annotations(wanted), _CREATOR_ANNOTATION: self.operator}
         return await self.adopt(resource, {**wanted, "metadata": metadata})
 
     def _labelled(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
@@ -117,15 +135,15 @@ class OwnerWriter:
         references = obj["metadata"].get("ownerReferences") or ()
         return meta.uid(self.owner) in (meta.uid(obj), *(reference["uid"] for reference in references))
 
-    def _owns(self, live: JSONObject, intended: JSONObject | None) -> bool:
+    def _owns(self, live: JSONObject, intended: str) -> bool:
         """Whether the reconciled object owns ``live``, or the operator has applied it and not for another object.
 
-        ``intended`` names the controller that ``live`` is meant to have.
+        ``intended`` names the owner that ``live`` is meant to have, and is empty for none.
         """
         if self._has_reference(live):
             return True
-        present = meta.controller_of(live)
-        if present and intended and (present["kind"], present["name"]) != (intended["kind"], intended["name"]):
+        present = _owner_of(live)
+        if present and intended and present != intended:
             return False
         return any(
             (entry.get("manager"), entry.get("operation")) == (self.operator, "Apply") and not entry.get("subresource")
@@ -140,14 +158,22 @@ def _precondition(live: JSONObject | None) -> JSONObject:
 
 
 def _has_no_fields(obj: JSONObject) -> bool:
-    given = {key for key, value in obj["metadata"].items() if value}
+    metadata = {**obj["metadata"], "annotations": meta.annotations(obj).keys() - {OWNER_ANNOTATION}}
+    given = {key for key, value in metadata.items() if value}
     return obj.keys() <= {"apiVersion", "kind", "metadata"} and given <= {"name", "namespace"}
+
+
+def _owner_of(obj: JSONObject) -> str:
+    """Return the name of an object's owner, as `owner_name` spells it, or an empty string."""
+    if controller := meta.controller_of(obj):
+        return f"{controller['kind']} {controller['name']}"
+    return meta.annotations(obj).get(OWNER_ANNOTATION, "")
 
 
 def _whose(resource: ResourceType, live: JSONObject) -> str:
     subject = f"{resource.kind} {meta.key_of(live)}"
-    if controller := meta.controller_of(live):
-        return f"{subject} belongs to {controller['kind']} {controller['name']}"
+    if owner := _owner_of(live):
+        return f"{subject} belongs to {owner}"
     return f"{subject} exists, and this operator did not make it"
 
 

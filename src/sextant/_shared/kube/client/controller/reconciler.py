@@ -22,6 +22,7 @@ from sextant._shared.kube.client.controller.custom import Definition
 from sextant._shared.kube.client.controller.failures import Failure, ObjectFailures
 from sextant._shared.kube.client.controller.filters import Filter
 from sextant._shared.kube.client.controller.own_writes import OwnWrites
+from sextant._shared.kube.client.controller.ownership import annotated_owner_keys
 from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
 from sextant._shared.kube.client.controller.reconciliation import Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import (
@@ -161,6 +162,7 @@ def reconciler_runner(
     owner = reconciler.definition.resource
     for informer in owned:
         runner.watch(informer, controller_key(owner.kind, namespaced=owner.namespaced), when=resource_version_changed)
+        runner.watch(informer, partial(annotated_owner_keys, owner.kind), when=resource_version_changed)
     for resource, mapper in reconciler.watches:
         runner.watch(caches[resource].informers[0], mapper, when=resource_version_changed)
     return runner

@@ -11,16 +11,17 @@ from typing import TYPE_CHECKING, Any, overload
 import msgspec
 import orjson
 
+from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.kube.apimachinery.meta import annotations, clone, controller_of, deletion_timestamp, key_of, uid
 from sextant._shared.kube.apimachinery.patch import merge
-from sextant._shared.kube.apimachinery.status import suppress_status
+from sextant._shared.kube.apimachinery.status import StatusError, suppress_status
 from sextant._shared.kube.client.cache.informer import Deleted, SharedInformer, last_state
 from sextant._shared.kube.client.controller.caches import KindCache
 from sextant._shared.kube.client.controller.conditions import Conditions
 from sextant._shared.kube.client.controller.custom import CustomResource, Definition, resource_type
 from sextant._shared.kube.client.controller.failures import Failure, ObjectFailures
-from sextant._shared.kube.client.controller.ownership import OwnerWriter
+from sextant._shared.kube.client.controller.ownership import OWNER_ANNOTATION, OwnerWriter, can_reference, owner_name
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.events import EventRecorder, EventType
 from sextant._shared.kube.client.generics import ObjectT
@@ -154,6 +155,9 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
         An existing object must be owned by the reconciled object, or have been applied by this operator and not for
         another owner. Any other raises ``NotOwnedError``, unless ``adopt`` is true: it is then overwritten, and deleted
         with its new owner.
+
+        Kubernetes lets a namespaced object own only objects of its namespace. Any other gets the annotation
+        ``sextant.dev/owner`` instead, and is neither pruned nor deleted with its owner: delete it in ``cleanup``.
         """
         return [await self._apply_one(_as_json(obj), adopt=adopt) for obj in objects]
 
@@ -272,15 +276,37 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
             wanted["conditions"] = self.conditions.items
         if not (changes := merge.diff(self._old_status, wanted)):
             return None
-        resource, metadata = self._definition.resource, self._raw["metadata"]
         patch = {"status": changes}
         if "conditions" in changes:
-            patch["metadata"] = {"resourceVersion": metadata["resourceVersion"]}
-        served = await self._in.discovery.resource_of({"apiVersion": resource.api_version, "kind": resource.kind})
-        subresource = "status" if "status" in served.subresources else ""
-        return await self._in.client.patch(
-            resource, metadata["name"], patch, metadata.get("namespace", ""), subresource=subresource
-        )
+            patch["metadata"] = {"resourceVersion": self._raw["metadata"]["resourceVersion"]}
+        return await self._patch_status(patch)
+
+    async def _patch_status(self, patch: JSONObject) -> JSONObject:
+        """Send a patch to the status subresource, or to the object itself if its kind has none.
+
+        The subresource is always tried first: once a CRD has gained one, the other patch is ignored without an error.
+        """
+        resource, metadata = self._definition.resource, self._raw["metadata"]
+        name, namespace = metadata["name"], metadata.get("namespace", "")
+        try:
+            return await self._in.client.patch(resource, name, patch, namespace, subresource="status")
+        except StatusError as error:
+            if error.code not in (403, 404):
+                raise
+            served = await self._in.discovery.resource_of({"apiVersion": resource.api_version, "kind": resource.kind})
+            if "status" in served.subresources:
+                if error.code == 404:  # the CRD may have lost it
+                    self._in.discovery.invalidate()
+                raise
+        try:
+            return await self._in.client.patch(resource, name, patch, namespace)
+        except StatusError as error:
+            if error.code != 403:
+                raise
+            raise SextantError(
+                f"{resource.group_resource} has no status subresource: add one to its CRD, "
+                f"or allow the verb patch with Operator(rules=...): {error}"
+            ) from error
 
     async def _apply_one(self, obj: JSONObject, *, adopt: bool = False, updates: bool = True) -> JSONObject:
         found = (await self._in.discovery.resource_of(obj)).type
@@ -312,8 +338,8 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
         mine = self._raw["metadata"]
         if resource.namespaced:
             metadata.setdefault("namespace", self._namespace_for(resource))
-        # A cluster-wide object, or one in another namespace, cannot be owned by one in a namespace.
-        if not owner.namespaced or metadata.get("namespace") == mine.get("namespace"):
+        namespace = metadata.get("namespace", "") if resource.namespaced else ""
+        if can_reference(self._raw, namespace):
             reference = {
                 "apiVersion": owner.api_version,
                 "kind": owner.kind,
@@ -323,9 +349,11 @@ class Context[C: CustomResource[Any, Any] | JSONMapping]:
                 "blockOwnerDeletion": True,
             }
             metadata.setdefault("ownerReferences", [reference])
+        elif "ownerReferences" not in metadata:
+            metadata["annotations"] = {**annotations(obj), OWNER_ANNOTATION: owner_name(self._raw, namespace)}
         pruned = ((parent.group_resource, child.group_resource) for parent, child in self._in.pruned)
         if not self.prunes and (owner.group_resource, resource.group_resource) in pruned:
-            metadata["annotations"] = {PRUNE_ANNOTATION: "false", **annotations(obj)}
+            metadata["annotations"] = {PRUNE_ANNOTATION: "false", **(metadata.get("annotations") or {})}
         return {**obj, "metadata": metadata}
 
     def _namespace_for(self, resource: ResourceType) -> str:
