@@ -27,7 +27,7 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources
 from sextant._shared.kube.client.controller.custom import definition_of
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.discovery import Discovery, RESTMapper
 from sextant._shared.kube.client.endpoint import client_for
 from sextant._shared.kube.client.lookup import find

@@ -16,7 +16,7 @@ from sextant._cluster.addons.inference.kserve.storage import Storage
 from sextant._cluster.confinement.objects import model_paths
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.kube.client.controller.custom import definition_of
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.resources import CORE_EVENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant._shared.wire.http.messages import Response
 from sextant._shared.wire.http.server import HttpServer, TCPListener

@@ -7,7 +7,7 @@ from sextant._shared.kube.apimachinery.schema import check_structural
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import types
 from sextant._shared.kube.client.controller.custom import CustomResource, crd, definition_of, merged_manifests
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.controller.stored_versions import MigrationError, migrate
 from sextant._shared.kube.client.controller.structural import schema_of
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS

@@ -12,7 +12,8 @@ from sextant._shared.kube.apimachinery.cel.types import DYN
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources as r
 from sextant._shared.kube.client.controller.custom import CustomResource, crd
-from sextant._shared.kube.client.controller.operator import Operator, install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
+from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.controller.webhooks import certificates, server
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
 from sextant._shared.kube.client.controller.webhooks.handlers import DeniedError, convert

@@ -8,7 +8,7 @@ import pytest
 from sextant._shared.kube.apimachinery.meta import annotations, finalizers, labels, parse_rfc3339
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources as r
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.kinds.device_claims import PROTECTION_FINALIZER
 from sextant._systems.kubernetes.apiserver.objects.allocators import ServiceAllocation
 from sextant._systems.kubernetes.controllers import cleaners, resourceclaims, servicecidrs

@@ -8,7 +8,7 @@ from sextant._shared.foundation.lifecycle import StandaloneHost
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources as r
 from sextant._shared.kube.client.cache.factory import InformerFactory
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.controller.runner import Runner
 from sextant._shared.kube.client.events import EventRecorder
 from sextant._shared.kube.client.lookup import find

@@ -10,7 +10,7 @@ from sextant._shared.images.oci.reference import parse_reference
 from sextant._shared.images.remote.access import Access
 from sextant._shared.kube.apimachinery.admission import admission_rule
 from sextant._shared.kube.apimachinery.status import StatusError
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.resources import DEPLOYMENTS, NAMESPACES, PODS
 from sextant._shared.wire.egress import EgressPolicy

@@ -20,7 +20,7 @@ from sextant._shared.images.signing.keys import PrivateKey, load_private_key
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client import resources
 from sextant._shared.kube.client.apply.applier import Applier
-from sextant._shared.kube.client.controller.operator import install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import ResourceType

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
-from sextant._shared.kube.client.controller.operator import Operator, install_definitions
+from sextant._shared.kube.client.controller.installation import install_definitions
+from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.lookup import find
 from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS

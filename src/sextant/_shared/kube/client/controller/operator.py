@@ -21,7 +21,6 @@ from typing import Any, Protocol, overload
 from sextant._shared.foundation.clock import Clock
 from sextant._shared.foundation.component import Host
 from sextant._shared.foundation.concurrency.tasks import first_of
-from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.registry import Factory
@@ -43,6 +42,7 @@ from sextant._shared.kube.client.controller.deletions import Deletions
 from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.filters import Criteria, Filter, label_selector, object_filter
 from sextant._shared.kube.client.controller.health import Health
+from sextant._shared.kube.client.controller.installation import install_definitions, patiently
 from sextant._shared.kube.client.controller.predicates import Predicate, resource_version_changed
 from sextant._shared.kube.client.controller.reconciler import (
     MAX_BACKOFF_SECONDS,
@@ -63,22 +63,13 @@ from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.events import EventRecorder
 from sextant._shared.kube.client.generics import ObjectT
 from sextant._shared.kube.client.leaderelection import Candidacy, LeaderElector, LeaseSettings
-from sextant._shared.kube.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.rest import RestClient
-from sextant._shared.kube.client.retries import retrying
 
 type Kind = type[CustomResource[Any, Any]] | ResourceType
 
 type ReconcileFunction[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], Awaitable[Result | None]]
 type Cleanup[C: CustomResource[Any, Any]] = Callable[[C, Context[C]], Awaitable[None]]
-
-ESTABLISH_SECONDS = 30.0
-START_SECONDS = 120.0
-"""For how long each step of the start is repeated while the API server is busy or out of reach."""
-
-
-class NotEstablishedError(SextantError):
-    """A CRD did not become established in time. The message includes the server's reason."""
 
 
 class _Decorator(Protocol[ObjectT]):
@@ -513,7 +504,7 @@ class Operator:
         webhooks = webhooks or WebhookOptions()
 
         async def enter(what: str, block: Callable[[], AbstractAsyncContextManager[object]]) -> None:
-            await _patiently(what, lambda: stack.enter_async_context(block()), client)
+            await patiently(what, lambda: stack.enter_async_context(block()), client)
 
         async with AsyncExitStack() as stack:
             for hook in self._startup:
@@ -692,31 +683,3 @@ class _Managed:
 
     async def run(self) -> None:
         await self.operator.run(self.client)
-
-
-async def install_definitions(client: RestClient, definitions: Sequence[JSONObject], field_manager: str) -> None:
-    """Apply CustomResourceDefinitions and wait until the server serves them."""
-    for manifest in definitions:
-        apply = partial(client.apply, CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=field_manager, force=True)
-        await _patiently(f"installing {manifest['metadata']['name']}", apply, client)
-    for manifest in definitions:
-        name = manifest["metadata"]["name"]
-        await _patiently(f"waiting for {name}", partial(_established, client, name), client)
-
-
-async def _patiently[T](what: str, step: Callable[[], Awaitable[T]], client: RestClient) -> T:
-    """Run a step of the start, and repeat it while the API server is busy."""
-    return await retrying(what, step, client.clock, START_SECONDS)
-
-
-async def _established(client: RestClient, name: str) -> None:
-    deadline = client.clock.monotonic() + ESTABLISH_SECONDS
-    while True:
-        definition = await client.get(CUSTOMRESOURCEDEFINITIONS, name)
-        found = {entry["type"]: entry for entry in (definition.get("status") or {}).get("conditions") or ()}
-        if found.get("Established", {}).get("status") == "True":
-            return
-        if client.clock.monotonic() > deadline:
-            reasons = "; ".join(entry.get("message", "") for entry in found.values() if entry["status"] == "False")
-            raise NotEstablishedError(f"{name} is not established after {ESTABLISH_SECONDS:g} s: {reasons}")
-        await client.clock.sleep(0.05)
