@@ -62,6 +62,23 @@ def test_a_function_that_hangs_fails_and_holds_up_no_other_object(cluster):
     assert "has not ended within 0.1 s" in failure(cluster)
 
 
+def test_a_function_for_deletions_has_a_timeout_of_its_own(cluster):
+    app, calls = Operator("pumps"), []
+
+    @app.on_delete(Pump, timeout=0.1)
+    async def forget(_pump, ctx):
+        calls.append(ctx.retries)
+        if not ctx.retries:
+            await asyncio.Event().wait()
+
+    operator = cluster.start(app)
+    cluster.apply(pump())
+    operator.settle()
+    cluster.call("DELETE", PUMPS.path("default", "a"))
+    operator.advance(5)
+    assert calls == [0, 1]
+
+
 def test_a_thread_that_has_timed_out_writes_nothing_and_is_not_joined_by_another(cluster):
     app, calls, release, ended = Operator("pumps"), [], threading.Event(), threading.Event()
 

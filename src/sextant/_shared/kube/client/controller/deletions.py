@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from dataclasses import dataclass
 from typing import Any
 
 from sextant._shared.foundation.clock import Clock
@@ -11,9 +12,15 @@ from sextant._shared.kube.client.cache.informer import EventHandler, last_state
 from sextant._shared.kube.client.controller.reconciler import Callback, ReconciledKind, decode, operator_runner
 from sextant._shared.kube.client.controller.reconciliation import Context, OperatorDependencies
 from sextant._shared.kube.client.controller.runner import Result, TerminalError
-from sextant._shared.kube.client.controller.time_limits import TIMEOUT_SECONDS
 
 logger = logging.getLogger("sextant.operator")
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionCallback(Callback):
+    """A function that is registered with ``Operator.on_delete``."""
+
+    timeout: float | None
 
 
 class Deletions:
@@ -23,7 +30,12 @@ class Deletions:
     """
 
     def __init__(
-        self, name: str, callback: Callback, dependencies: OperatorDependencies, kind: ReconciledKind, delays: Clock
+        self,
+        name: str,
+        callback: DeletionCallback,
+        dependencies: OperatorDependencies,
+        kind: ReconciledKind,
+        delays: Clock,
     ) -> None:
         self._callback, self._dependencies, self._kind = callback, dependencies, kind
         self._pending: dict[str, JSONObject] = {}
@@ -51,7 +63,7 @@ class Deletions:
                 context.retries = self.runner.queue.failures(object_uid)
                 with callback.span("On delete", raw):
                     obj = decode(callback.kind, raw, context)
-                    result = await self._kind.calls.call(key_of(raw), TIMEOUT_SECONDS, callback.function, obj, context)
+                    result = await self._kind.calls.call(key_of(raw), callback.timeout, callback.function, obj, context)
         except Exception as error:
             logger.debug("%s: %s: %s", name, type(error).__name__, error)
             if isinstance(error, TerminalError):

@@ -38,7 +38,7 @@ from sextant._shared.kube.client.controller.custom import (
     resource_type,
 )
 from sextant._shared.kube.client.controller.daemons import Daemons
-from sextant._shared.kube.client.controller.deletions import Deletions
+from sextant._shared.kube.client.controller.deletions import DeletionCallback, Deletions
 from sextant._shared.kube.client.controller.deployment import Blueprint
 from sextant._shared.kube.client.controller.filters import Criteria, Filter, label_selector, object_filter
 from sextant._shared.kube.client.controller.health import Health
@@ -109,7 +109,7 @@ class Operator:
         self._rules = rules
         self._registered: list[Reconciler] = []
         self._daemons: list[Callback] = []
-        self._deletions: list[Callback] = []
+        self._deletions: list[DeletionCallback] = []
         self._startup: list[Callable[[Any], Any]] = []
         self._shutdown: list[Callable[[Any], Any]] = []
         self._health = Health(lambda: self.runners)
@@ -301,11 +301,17 @@ class Operator:
 
         Its second argument is a ``DaemonContext``. After an exception it is started again, with back-off.
         """
-        return _registrar(self._daemons, kind, object_filter(labels, annotations, where))
+        return _registrar(self._daemons, Callback, kind, object_filter(labels, annotations, where))
 
     @overload
     def on_delete[F: Callable[[Any, Any], Any]](
-        self, kind: Kind, *, labels: Criteria = "", annotations: Criteria = "", where: Filter | None = None
+        self,
+        kind: Kind,
+        *,
+        timeout: float | None = TIMEOUT_SECONDS,
+        labels: Criteria = "",
+        annotations: Criteria = "",
+        where: Filter | None = None,
     ) -> Callable[[F], F]: ...
 
     @overload
@@ -313,6 +319,7 @@ class Operator:
         self,
         kind: ResourceType[ObjectT, Any],
         *,
+        timeout: float | None = TIMEOUT_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[ObjectT], object] | None = None,
@@ -322,6 +329,7 @@ class Operator:
         self,
         kind: AnyKind,
         *,
+        timeout: float | None = TIMEOUT_SECONDS,
         labels: Criteria = "",
         annotations: Criteria = "",
         where: Callable[[Any], object] | None = None,
@@ -330,7 +338,10 @@ class Operator:
 
         There is no finalizer, so deletions that happen while the operator does not run are missed.
         """
-        return _registrar(self._deletions, kind, object_filter(labels, annotations, where))
+        if timeout is not None and timeout <= 0:
+            raise ValueError(f"timeout must be positive seconds: got {timeout}")
+        callback = partial(DeletionCallback, timeout=timeout)
+        return _registrar(self._deletions, callback, kind, object_filter(labels, annotations, where))
 
     def on_startup[H: Callable[..., Any]](self, function: H) -> H:
         """Register ``function(client)``, which every replica calls first. An exception ends the operator."""
@@ -613,7 +624,8 @@ class Operator:
                 kinds[resource] = ReconciledKind(caches[resource].informers[0], TimedCalls(client.clock))
             return kinds[resource]
 
-        for callback in (*self._registered, *self._deletions):
+        queued: list[Reconciler | DeletionCallback] = [*self._registered, *self._deletions]
+        for callback in queued:
             name = callback.definition.resource.kind
             name = f"{name}-{len(runners)}" if name in runners else name
             if isinstance(callback, Reconciler):
@@ -644,14 +656,14 @@ def _model_of(kind: Kind) -> tuple[type[Any] | None, Definition]:
     return kind, definition_of(kind)
 
 
-def _registrar[F: Callable[[Any, Any], Any]](
-    callbacks: list[Callback], kind: Kind, matches: Filter
+def _registrar[C: Callback, F: Callable[[Any, Any], Any]](
+    callbacks: list[C], create: Callable[..., C], kind: Kind, matches: Filter
 ) -> Callable[[F], F]:
     model, definition = _model_of(kind)
 
     def register(function: F) -> F:
         _check_signature(function)
-        callbacks.append(Callback(model, definition, matches, function))
+        callbacks.append(create(model, definition, matches, function))
         return function
 
     return register
