@@ -13,6 +13,9 @@ class LineSplitter:
 
     def feed(self, piece: bytes) -> list[bytes]:
         """Return the lines that ``piece`` completes, without their line feeds."""
+        # Most pieces of a watch are one whole line, and find scans many times as fast as split.
+        if piece and not self.rest and piece.find(b"\n") == len(piece) - 1:
+            return [piece[:-1]]
         lines = piece.split(b"\n")
         unfinished = lines.pop()
         if lines and self.rest:

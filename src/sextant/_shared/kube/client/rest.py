@@ -576,8 +576,9 @@ class RestClient:
 
         """
         headers = self._headers(accept, content_type if body else "")
-        # In the server's own process a read or a refusal never waits: a loop of them would shut everybody else out.
-        await self.clock.sleep(0)
+        if not self.server:
+            # In the server's own process a read or a refusal never waits: a loop of them would shut everybody else out.
+            await self.clock.sleep(0)
         seconds = timeout_seconds or self.timeout_seconds
         target = _target(path, query)
         started = self.clock.monotonic()
@@ -693,8 +694,8 @@ def _given(**parameters: str) -> list[tuple[str, str]]:
 
 
 def _target(path: str, query: Query) -> str:
-    encoded = urlencode(list(query), quote_via=quote)
-    return f"{path}?{encoded}" if encoded else path
+    pairs = list(query)
+    return f"{path}?{urlencode(pairs, quote_via=quote)}" if pairs else path
 
 
 def _namespace(obj: JSONObject) -> str:

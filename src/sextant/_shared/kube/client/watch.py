@@ -74,7 +74,9 @@ class Watch(Generic[ObjectT_co]):
             if not piece:
                 return False
             self.last_activity = self._clock.monotonic()
-            self._pending.extend(_parse(line) for line in self._splitter.feed(piece) if line.strip())
+            for line in self._splitter.feed(piece):
+                if line.strip():
+                    self._pending.append(_parse(line))
         return True
 
     async def close(self) -> None:

@@ -267,19 +267,23 @@ class _Stream:
         if reply is None:
             return b""
         try:
-            async with timeout(self._clock, self._read_idle) as deadline:
-                piece = await self._next_piece(reply)
+            piece = await (self._next_piece(reply) if self._read_idle is None else self._next_piece_in_time(reply))
         except BrokenConnectionError as error:
             await self.close()
             raise TransportError(str(error), sent=True) from error
+        if not piece:
+            await self.close()
+        return piece
+
+    async def _next_piece_in_time(self, reply: _H1Reply | h2_requests.H2ClientReply) -> bytes:
+        try:
+            async with timeout(self._clock, self._read_idle) as deadline:
+                return await self._next_piece(reply)
         except TimeoutError as error:
             if not deadline.expired():
                 raise
             await self.close()
             raise TransportError(f"nothing arrived for {self._read_idle} s", sent=True) from error
-        if not piece:
-            await self.close()
-        return piece
 
     async def _next_piece(self, reply: _H1Reply | h2_requests.H2ClientReply) -> bytes:
         began = self._clock.monotonic()
