@@ -65,7 +65,7 @@ async def calls(server: RunningApiServer) -> AsyncIterator[Result]:
     lightkube = milliseconds(server, "lightkube_calls") if LIGHTKUBE.version() else {}
     official = milliseconds(server, "official_calls") if OFFICIAL.version() else {}
     for row in workload.ROWS:
-        how = f"the median of {workload.ROUNDS} rounds of {row.calls}, one call at a time"
+        how = f"the mean of {row.calls} calls, one at a time"
         yield Result(
             f"client.{row.name}",
             ours[row.name],

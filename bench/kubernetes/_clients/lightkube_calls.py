@@ -18,6 +18,8 @@ def read(pod: Any) -> int:
 class Lightkube:
     def __init__(self) -> None:
         self._client: Any = Client()
+        # Only lightkube asks for gzip, and it has no option against it. Decompressing would cost it CPU time.
+        self._client._client._client.headers["accept-encoding"] = "identity"  # noqa: SLF001
 
     async def get_pod(self) -> int:
         return read(self._client.get(Pod, POD, namespace=FEW))

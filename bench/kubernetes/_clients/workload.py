@@ -1,8 +1,8 @@
 """The calls that each client library makes. It reads every pod's name and image, and a ConfigMap's entries."""
 
 import asyncio
+import gc
 import json
-import statistics
 import sys
 from collections.abc import Awaitable, Callable
 from time import process_time
@@ -13,7 +13,6 @@ PODS = {FEW: 20, MANY: 2000}
 """The number of pods, by namespace."""
 POD = "web-o00000"
 LARGE = {f"key-{number:03}": "x" * 1000 for number in range(500)}
-ROUNDS = 3
 
 
 class Library(Protocol):
@@ -36,13 +35,13 @@ class Row(NamedTuple):
 
 
 ROWS = (
-    Row("list-large", "List 2,000 pods", 2, lambda library: library.list_pods(MANY), PODS[MANY]),
-    Row("list-small", "List 20 pods", 20, lambda library: library.list_pods(FEW), PODS[FEW]),
-    Row("watch", "Watch 2,000 pods' events", 1, lambda library: library.watch_pods(MANY), PODS[MANY]),
-    Row("get-small", "Get a pod", 100, lambda library: library.get_pod(), 1),
-    Row("get-large", "Get a ConfigMap of 500 kB", 20, lambda library: library.get_large(), len(LARGE)),
-    Row("patch-small", "Patch a pod's label", 50, lambda library: library.label_pod(), 1),
-    Row("patch-large", "Patch all of a ConfigMap of 500 kB", 10, lambda library: library.patch_large(), len(LARGE)),
+    Row("list-large", "List 2,000 pods", 6, lambda library: library.list_pods(MANY), PODS[MANY]),
+    Row("list-small", "List 20 pods", 100, lambda library: library.list_pods(FEW), PODS[FEW]),
+    Row("watch", "Watch 2,000 pods' events", 3, lambda library: library.watch_pods(MANY), PODS[MANY]),
+    Row("get-small", "Get a pod", 500, lambda library: library.get_pod(), 1),
+    Row("get-large", "Get a ConfigMap of 500 kB", 100, lambda library: library.get_large(), len(LARGE)),
+    Row("patch-small", "Patch a pod's label", 200, lambda library: library.label_pod(), 1),
+    Row("patch-large", "Patch all of a ConfigMap of 500 kB", 50, lambda library: library.patch_large(), len(LARGE)),
 )
 
 
@@ -57,12 +56,11 @@ def main(create: Callable[[], Library]) -> None:
 
 
 async def _milliseconds(library: Library, row: Row) -> float:
+    """Return the mean CPU time of a call. A median would leave out the rare, long garbage collections."""
     if (found := await row.call(library)) != row.expected:
         raise AssertionError(f"{row.name} has read {found}, not {row.expected}")
-    rounds = []
-    for _ in range(ROUNDS):
-        began = process_time()
-        for _ in range(row.calls):
-            await row.call(library)
-        rounds.append((process_time() - began) * 1000 / row.calls)
-    return statistics.median(rounds)
+    gc.collect()
+    began = process_time()
+    for _ in range(row.calls):
+        await row.call(library)
+    return (process_time() - began) * 1000 / row.calls
