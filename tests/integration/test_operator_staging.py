@@ -281,3 +281,27 @@ async def test_a_mutator_of_another_release_is_answered_by_its_one_successor_or_
         else:
             with pytest.raises(StatusError, match="failed calling webhook"):
                 await rollouts.admin.create(OLD, disk(size=3), "default")
+
+
+async def test_a_new_field_is_stored_once_a_new_replica_is_ready_and_old_clients_need_not_give_it(rollouts):
+    class Encrypted(Struct):
+        size: int
+        key: str
+        cipher: str = "aes"
+
+    @crd(group="example.com", kind="Disk")
+    class EncryptedDisk(CustomResource[Encrypted, Status]): ...
+
+    async def stored(**spec):
+        return (await rollouts.admin.create(OLD, disk(**spec), "default"))["spec"]
+
+    rollouts.releases[1] = Operator("disks")
+    rollouts.releases[1].reconciler(EncryptedDisk)(lambda _disk, _ctx: None)
+    async with rollouts.started(0), rollouts.started(1) as new:
+        assert await stored(size=2, key="k", cipher="des") == {"size": 2, "key": "k", "cipher": "des"}
+        assert await stored(size=2) == {"size": 2}
+        async with rollouts.replica(0) as restarted:
+            assert (restarted.is_defined.is_set(), new.is_defined.is_set()) == (True, False)
+        await rollouts.remove_pod(0)
+        await new.is_defined.wait()
+        assert await stored(size=2, key="k") == {"size": 2, "key": "k", "cipher": "aes"}

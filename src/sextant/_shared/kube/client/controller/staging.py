@@ -3,8 +3,9 @@
 Helm and kubectl apply all objects at once, while pods are replaced one by one. So a chart leaves the order to the
 replicas, which follow two rules:
 
-- Before a replica becomes ready, it withdraws the versions that it does not serve, and stands in for the webhooks.
-- It publishes its own only when every pod is of its revision.
+- Before a replica becomes ready, it withdraws the versions that it does not serve, stands in for the webhooks, and adds
+  its new fields, as optional ones, to the versions that remain.
+- It publishes its own versions and webhooks only when every pod is of its revision.
 
 A rollback is a rollout like any other. One that never gets a running pod changes nothing, and none drops a field.
 """
@@ -23,7 +24,7 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.controller import withdrawal
 from sextant._shared.kube.client.controller.deployment import Blueprint
-from sextant._shared.kube.client.controller.live_definitions import with_live_fields
+from sextant._shared.kube.client.controller.live_definitions import with_fields_of
 from sextant._shared.kube.client.controller.webhooks.configuration import CONFIGURATIONS
 from sextant._shared.kube.client.controller.webhooks.server import WebhookOptions, WebhookServer
 from sextant._shared.kube.client.lookup import find
@@ -54,18 +55,27 @@ class Staging:
         """By kind and name, the UID and generation that each object had after this replica's last write."""
         self._is_published = False
         self.is_defined = asyncio.Event()
-        """Set once the cluster has this release's CRDs. Before, it would drop new fields that a reconciler writes."""
+        """Set once the cluster has this release's CRDs. Before, a reconciler could miss a version or a default."""
 
     async def start(self, host: Host) -> None:
         await withdrawal.withdraw(self._client, self._blueprint, self._server)
         await self._publish_if_alone()
         if not self._is_published:
             logger.info("new CRD versions and webhooks wait until the pods of other revisions are gone")
-            await withdrawal.settle(self._client)  # another new replica may have withdrawn something just now
+            await self._add_fields()
+            await withdrawal.settle(self._client)  # also for what another new replica has changed just now
         host.spawn(self._follow(), name="staging")
 
     async def stop(self) -> None:
         """Leave all in place for the other replicas."""
+
+    async def _add_fields(self) -> None:
+        """Have the live versions store this release's new fields: a rollout counts as done before old pods are gone."""
+        for definition in self._blueprint.definitions():
+            live = await find(self._client, CUSTOMRESOURCEDEFINITIONS, meta.name(definition))
+            if live and (extended := with_fields_of(live, definition)) != live:
+                await self._client.update(CUSTOMRESOURCEDEFINITIONS, extended)
+                logger.info("added this release's new fields to %s", meta.name(live))
 
     async def _follow(self) -> None:
         def pause() -> float:
@@ -108,7 +118,7 @@ class Staging:
             annotations = {withdrawal.DIGEST_ANNOTATION: _digest(definition)}
             wanted = wanted | {"metadata": wanted["metadata"] | {"annotations": annotations}}
             if live := await find(self._client, CUSTOMRESOURCEDEFINITIONS, meta.name(definition)):
-                await self._write(CUSTOMRESOURCEDEFINITIONS, with_live_fields(wanted, live), live)
+                await self._write(CUSTOMRESOURCEDEFINITIONS, with_fields_of(wanted, live), live)
             else:
                 missing.append(wanted)
         await self._publish_webhooks()
