@@ -89,6 +89,12 @@ def test_a_hash_needs_the_env_file_that_it_covers():
     assert "gone not found" in compose("config --hash b").stderr
 
 
+def test_a_service_that_cannot_start_has_a_hash():
+    define("{services: {a: {image: x, models: [llm]}}, models: {llm: {model: ai/example}}}")
+    hashed = compose("config --hash a")
+    assert (hashed.exit_code, hashed.stdout.split()[0]) == (0, "a")
+
+
 @pytest.mark.parametrize(
     ("words", "answer"),
     [

@@ -172,7 +172,8 @@ def _hashes(definition: Definition, services: list[str], settings: Settings) -> 
         is_strict=settings.is_strict,
         any_port=settings.any_port,
     )
-    return _lines(f"{key} {plan.hash}" for key, plan in plan_project(definition, place, services).services.items())
+    plans = plan_project(definition, place, services, is_to_run=False).services
+    return _lines(f"{key} {plan.hash}" for key, plan in plans.items())
 
 
 def _with_digests(document: JSONObject, *, only_images: bool) -> JSONObject:

@@ -25,8 +25,10 @@ from sextant._tools.project.containers.protections import network_labels, shared
 from sextant._tools.project.errors import ComposeWarning, DevError
 
 
-def plan_project(definition: Definition, place: Place, services: Iterable[str]) -> ProjectPlan:
-    """Plan ``services``.
+def plan_project(
+    definition: Definition, place: Place, services: Iterable[str], *, is_to_run: bool = True
+) -> ProjectPlan:
+    """Plan ``services``. A plan that is not to run may leave demands unmet.
 
     Raises:
         DevError: a service is invalid, or demands what cannot be given.
@@ -50,7 +52,8 @@ def plan_project(definition: Definition, place: Place, services: Iterable[str]) 
             check_network(unused, key)
         used |= dict.fromkeys(definition.model.document.get("networks", ()))
         volumes |= plan_unused_volumes(unused, volumes)
-    refuse_unmet(one for draft in (*drafts.values(), unused) for one in draft.unmet)
+    if is_to_run:
+        refuse_unmet(one for draft in (*drafts.values(), unused) for one in draft.unmet)
     networks = {key: plan_network(definition, place, key) for key in used}
     own = [
         ComposeWarning(f"service {key}: {one.reason}", key, (one.key,)) for key in plans for one in plans[key].dropped
