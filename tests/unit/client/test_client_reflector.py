@@ -229,3 +229,11 @@ async def test_a_failure_is_logged_unless_its_owner_has_closed_the_client(
     async with Running(client, sink, LISTING):
         await clock.advance(0)
     assert ("list or watch failed" in caplog.text) is not is_closed
+
+
+async def test_a_kind_that_is_not_served_is_logged_with_the_remedy(transport, client, clock, sink, caplog):
+    transport.refuse(404, "NotFound")
+    async with Running(client, sink, LISTING):
+        await clock.advance(0)
+    assert "does not serve the kind Pod in v1" in caplog.text
+    assert "install its CustomResourceDefinition" in caplog.text

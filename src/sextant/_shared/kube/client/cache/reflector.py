@@ -323,7 +323,7 @@ class Reflector:
         return False
 
     def _note(self, error: Exception) -> None:
-        self.last_error = one_sentence(error)
+        self.last_error = self._explanation(error)
         if self._client.is_closed:
             return  # its owner is stopping, and cancels this reflector next
         if isinstance(error, StatusError) and error.code in {403, 404}:
@@ -331,6 +331,15 @@ class Reflector:
         if self._settings.on_error is not None:
             self._settings.on_error()
         self._logger.warning("list or watch failed: %s", self.last_error, extra={"resource": str(self._resource)})
+
+    def _explanation(self, error: Exception) -> str:
+        """Describe a failure. For a kind that it lacks, kube-apiserver says no more than "404 page not found"."""
+        if not (isinstance(error, StatusError) and error.code == 404):
+            return one_sentence(error)
+        return (
+            f"the cluster does not serve the kind {self._resource.kind} in {self._resource.api_version} (404): "
+            f"if it is a custom kind, install its CustomResourceDefinition {self._resource} with that version"
+        )
 
     async def _pause(self) -> None:
         now = self._clock.monotonic()
