@@ -246,9 +246,12 @@ def test_an_edited_definition_is_noted_once_and_in_composes_words(tmp_path, old,
     assert [one.text.splitlines()[1:] for one in note.evidence] == [[f"~ ports: {shown}"]]
 
 
-def test_a_cluster_without_flows_says_so():
-    state = snapshot(app())
-    assert ["no flows" in line for line in format_missing_flows(state)] == [True]
+def test_a_cluster_without_flows_says_so_only_if_a_program_in_question_fails(tmp_path):
+    assert not list(format_missing_flows(snapshot(app())))
+    state = project(tmp_path, web=fails("Error: getaddrinfo ENOTFOUND dbb"), db=DB)
+    for target in (None, WEB):
+        assert ["no flows" in line for line in format_missing_flows(state, target)] == [True]
+    assert not list(format_missing_flows(state, ObjectRef("Thing", "shop", "a")))
     assert not list(format_missing_flows(seen(state)))
 
 

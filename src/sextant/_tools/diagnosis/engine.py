@@ -17,9 +17,10 @@ from sextant._tools.diagnosis.leads import circumstances, idle_complainers, lead
 from sextant._tools.diagnosis.log_ages import with_age
 from sextant._tools.diagnosis.masking import without_secrets
 from sextant._tools.diagnosis.outcomes import route_of
-from sextant._tools.diagnosis.pods import containers, has_ended_as_asked, is_live, is_ready, workload
+from sextant._tools.diagnosis.pods import Container, containers, has_ended_as_asked, is_live, is_ready, workload
 from sextant._tools.diagnosis.rule import Rule, Trait
 from sextant._tools.diagnosis.rules import logged_error, scheduling
+from sextant._tools.diagnosis.rules.failed_calls import failed_calls
 from sextant._tools.diagnosis.services import backends, routes, selected_workloads
 from sextant._tools.diagnosis.snapshot import Snapshot, group
 from sextant._tools.diagnosis.suspicions import suspect_settings, unsaved_data
@@ -119,6 +120,19 @@ def have_logs_timed_out(snapshot: Snapshot, target: ObjectRef | str | None = Non
     """Whether timeouts have left the diagnosis without any log of the pods that it is about."""
     read = (tail.pod for tail in snapshot.logs)
     return bool(_examined(snapshot, target, snapshot.timed_out_logs)) and not _examined(snapshot, target, read)
+
+
+def has_failing_programs(snapshot: Snapshot, target: ObjectRef | str | None = None) -> bool:
+    """Whether a pod that the diagnosis is about has run and is not ready, or has failed calls."""
+    callers = (ObjectRef.of(app.container.pod) for app, calls in snapshot.derived(failed_calls).items() if calls)
+    pods = (pod for pod in snapshot.all("Pod") if not is_ready(pod) and any(map(_may_have_failed, containers(pod))))
+    return bool(_examined(snapshot, target, (*callers, *map(ObjectRef.of, pods))))
+
+
+def _may_have_failed(container: Container) -> bool:
+    if container.terminated:
+        return not has_ended_as_asked(container)
+    return bool(container.running or container.last_exit)
 
 
 def _examined(snapshot: Snapshot, target: ObjectRef | str | None, pods: Iterable[ObjectRef]) -> list[ObjectRef]:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.kinds.flows import SIMULATED
 from sextant._tools.diagnosis.apps import PROJECT_KIND, owners
-from sextant._tools.diagnosis.engine import have_logs_timed_out, starting_pods
+from sextant._tools.diagnosis.engine import has_failing_programs, have_logs_timed_out, starting_pods
 from sextant._tools.diagnosis.findings import Fact, Finding, ObjectRef
 from sextant._tools.diagnosis.leads import CHANGE_NOTE
 from sextant._tools.diagnosis.snapshot import Snapshot, group
@@ -62,15 +62,21 @@ def format_unreadable(snapshot: Snapshot) -> Iterator[str]:
         yield printable(f"not checked: {listing(sources, 8)} ({shorten(reason)})")
 
 
-def format_missing_flows(snapshot: Snapshot) -> Iterator[str]:
-    """Yield a line for each of the first gaps in the flows. A simulated node has no connections to miss."""
-    is_unread = any(gap.source == "flows" for gap in snapshot.unreadable)
-    gaps = ["the flows could not be read" if is_unread else "there are no flows from this cluster"]
+def format_missing_flows(snapshot: Snapshot, target: ObjectRef | str | None = None) -> Iterator[str]:
+    """Yield a line for each of the first gaps in the flows. A simulated node has no connections to miss.
+
+    That a cluster has no flows at all is said only if they might have explained a failure.
+    """
+    gaps: list[str] = []
     if report := snapshot.flows:
         real = tuple(gap for gap in report.unrecorded if gap.reason != SIMULATED)
         existing = set(map(meta.uid, snapshot.all("Pod")))
         late = tuple(pod for pod in report.late if pod.uid in existing)
         gaps = list(replace(report, unrecorded=real, late=late).gaps())
+    elif any(gap.source == "flows" for gap in snapshot.unreadable):
+        gaps = ["the flows could not be read"]
+    elif has_failing_programs(snapshot, target):
+        gaps = ["there are no flows from this cluster"]
     for gap in gaps[:3]:
         yield printable(f"failed calls are inferred from logs: {gap}")
 

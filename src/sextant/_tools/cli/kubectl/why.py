@@ -94,7 +94,7 @@ async def explain(session: Session, request: WhyRequest) -> int:
         click.echo("\n".join(lines))
         for line in format_unreadable(snapshot):
             click.echo(line, err=True)
-    for line in format_missing_flows(snapshot):
+    for line in format_missing_flows(snapshot, target):
         click.echo(line, err=True)
     cannot_tell = not snapshot.has_read("Pod", namespace) or have_logs_timed_out(snapshot, target)
     return exit_codes.FAILURE if findings or cannot_tell else exit_codes.OK
