@@ -19,7 +19,7 @@ from sextant._shared.kube.client.controller.custom import CustomResource, crd, r
 from sextant._shared.kube.client.controller.operator import Operator
 from sextant._shared.kube.client.controller.runner import Result, TerminalError
 from sextant._shared.kube.client.leaderelection import LeaseSettings
-from sextant._shared.kube.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant._shared.kube.client.resources import CONFIGMAPS, CORE_EVENTS, CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant._shared.wire.http.client import HttpClient
 from sextant._shared.wire.http.messages import ClientResponse, Headers
 from sextant._shared.wire.http.server import HttpServer, TCPListener
@@ -60,6 +60,31 @@ def test_a_function_that_hangs_fails_and_holds_up_no_other_object(cluster):
     operator.settle()
     assert done == ["b"]
     assert "has not ended within 0.1 s" in failure(cluster)
+
+
+@pytest.mark.parametrize("role", ["reconciler", "daemon"])
+def test_the_first_success_after_failures_is_an_event_even_if_those_have_used_up_the_rate_limit(cluster, role):
+    app, problems = Operator("pumps"), ["dry"]
+
+    @getattr(app, role)(CONFIGMAPS, labels="pump")
+    async def prime(_obj, ctx):
+        if problems:
+            for _ in range(30):
+                ctx.event("Warning", "Dry", "no water")
+            raise ValueError(problems[0])
+        return Result(after=1)
+
+    def recoveries():
+        events = cluster.call("GET", CORE_EVENTS.path("default"))["items"]
+        return [(one["type"], one["count"]) for one in events if one["reason"] == "Recovered"]
+
+    operator = cluster.start(app)
+    cluster.apply(CHILD | {"metadata": {"name": "a", "labels": {"pump": "a"}}})
+    operator.advance(3, strict=False)
+    assert recoveries() == []
+    problems.clear()
+    operator.advance(20)
+    assert recoveries() == [("Normal", 1)]
 
 
 def test_a_function_for_deletions_has_a_timeout_of_its_own(cluster):

@@ -264,16 +264,17 @@ def test_a_status_about_an_earlier_generation_is_named(observed, conditions, edi
 
 
 STALE = "its operator has handled generation 1, but not the current 2"
+UNRESOLVED = "2 s ago, and no later event tells of a success: too big"
 
 
 @pytest.mark.parametrize(
     ("status", "level", "age", "cause"),
     [
-        ({"status": {"observedGeneration": 1}}, "Warning", 5, f"{STALE}: no such bucket"),
+        ({"status": {"observedGeneration": 1}}, "Warning", 5, f"{STALE}; 5 s ago it reported: no such bucket"),
         ({"status": {"observedGeneration": 1}}, "Warning", 100, STALE),
         ({"status": {"observedGeneration": 1}}, "Normal", 5, STALE),
         ({"status": {"observedGeneration": 2}}, "Warning", 5, ""),
-        ({}, "Error", 5, "it has no status, and its operator reports: no such bucket"),
+        ({}, "Error", 5, "it has no status, and its operator reported 5 s ago: no such bucket"),
         ({}, "Normal", 5, ""),
     ],
 )
@@ -289,9 +290,9 @@ def test_any_controllers_error_since_the_last_edit_is_named(status, level, age, 
 @pytest.mark.parametrize(
     ("status", "reason", "age", "cause"),
     [
-        ({"status": {"size": 1}}, "TerminalError", 2, "its operator has given up on it since its last edit: too big"),
-        ({"status": {"size": 1}}, "ReconcileFailed", 2, "a reconcile has failed since its last edit: too big"),
-        ({}, "TerminalError", 2, "its operator has given up on it since its last edit: too big"),
+        ({"status": {"size": 1}}, "TerminalError", 2, f"its operator gave up on it {UNRESOLVED}"),
+        ({"status": {"size": 1}}, "ReconcileFailed", 2, f"a reconcile failed {UNRESOLVED}"),
+        ({}, "TerminalError", 2, f"its operator gave up on it {UNRESOLVED}"),
         ({"status": {"size": 1}}, "TerminalError", 100, ""),
         ({"status": {"observedGeneration": 2}}, "ReconcileFailed", 2, ""),
     ],
@@ -303,6 +304,18 @@ def test_a_failure_that_only_an_event_shows_is_named_at_once(status, reason, age
     failure["involvedObject"]["apiVersion"] = "example.com/v1"
     found = diagnose(with_custom(thing, failure), ObjectRef("Thing", "shop", "a"))
     assert [one.cause for one in found] == [cause] * bool(cause)
+
+
+@pytest.mark.parametrize(("version", "count"), [("9", 1), ("11", 0)])
+def test_of_a_failure_and_a_recovery_in_one_second_the_later_write_counts(version, count):
+    thing = obj("Thing", "a", "example.com/v1", metadata={"managedFields": [{"manager": "helm", "time": ago(5)}]})
+    failure = event("Thing", "a", "ReconcileFailed", "too big", 2, "Warning")
+    recovery = event("Thing", "a", "Recovered", "it works", 2, "Normal")
+    for one, written in ((failure, "10"), (recovery, version)):
+        one["involvedObject"]["apiVersion"] = "example.com/v1"
+        one["metadata"]["resourceVersion"] = written
+    for events in ((failure, recovery), (recovery, failure)):
+        assert len(diagnose(with_custom(thing, *events), ObjectRef("Thing", "shop", "a"))) == count
 
 
 def test_a_failing_condition_does_not_hide_that_the_generation_is_new():

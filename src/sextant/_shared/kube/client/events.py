@@ -125,12 +125,17 @@ class EventRecorder:
     def warning(self, obj: JSONObject, reason: str, message: str) -> None:
         self.event(obj, "Warning", reason, message)
 
-    def event(self, obj: JSONObject, kind: EventType, reason: str, message: str) -> None:
-        """Record an event about ``obj``, which is an object or an object reference with kind and name."""
+    def event(
+        self, obj: JSONObject, kind: EventType, reason: str, message: str, *, has_own_limit: bool = False
+    ) -> None:
+        """Record an event about ``obj``, which is an object or an object reference with kind and name.
+
+        With ``has_own_limit``, events with other reasons do not count against its rate limit.
+        """
         now = self._clock.now()
         reference = reference_to(obj)
         place = "/".join([self._component, *(reference.get(key, "") for key in ("kind", "namespace", "name", "uid"))])
-        if not self._correlator.admit(place, now):
+        if not self._correlator.admit(f"{place}/{reason}" if has_own_limit else place, now):
             return
         text = self._correlator.message(f"{place}/{kind}/{reason}", message[:MAX_MESSAGE], now)
         source = {"component": self._component} | ({"host": self._host} if self._host else {})

@@ -8,11 +8,11 @@ from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.kinds.workloads.rollout import condition
 from sextant._tools.diagnosis.findings import Evidence, Finding, ObjectRef, Severity
 from sextant._tools.diagnosis.snapshot import Snapshot, last_seen
-from sextant._tools.diagnosis.wording import from_condition, from_event, kubectl, shorten
+from sextant._tools.diagnosis.wording import ago, from_condition, from_event, kubectl, shorten
 
 _GRACE_SECONDS = 20
 _FAILING = (("Ready", "False"), ("Available", "False"), ("Degraded", "True"), ("Stalled", "True"))
-_FAILURE_EVENTS = {"TerminalError": "its operator has given up on it", "ReconcileFailed": "a reconcile has failed"}
+_FAILURE_EVENTS = {"TerminalError": "its operator gave up on it", "ReconcileFailed": "a reconcile failed"}
 """By the event's reason, what an operator of ``client.controller`` reports of a kind that it does not define."""
 
 
@@ -39,30 +39,38 @@ def _unreconciled(
 ) -> Iterator[Finding]:
     """Report what any controller leaves: a failing condition, a stale status, or errors in place of a status."""
     error = _latest_error(snapshot, obj)
+    when = ago(snapshot.age(last_seen(error))) if error else ""
     failing = next(filter(None, (condition(obj, *state) for state in _FAILING)), None)
     if failing and snapshot.age(failing.get("lastTransitionTime") or meta.creation_timestamp(obj)) > _GRACE_SECONDS:
         reason = shorten(str(failing.get("message") or failing.get("reason")))
         finding = _operator_finding(obj, f"the {obj['kind']} is not ready: {reason}", failing)
         yield _with_event(_with_generation(finding, obj), error)
     elif error and error.get("reason") in _FAILURE_EVENTS and "observedGeneration" not in status:
-        # Only information, since no event tells of a later success.
-        cause = f"{_FAILURE_EVENTS[error['reason']]} since its last edit: {shorten(error['message'])}"
+        # Only information: an operator that has restarted since does not know of the failure, and reports no recovery.
+        failure = _FAILURE_EVENTS[error["reason"]]
+        cause = f"{failure} {when}, and no later event tells of a success: {shorten(error['message'])}"
         yield _with_event(_operator_finding(obj, cause, None, "info"), error)
     elif _seconds_since_edit(snapshot, obj) > _GRACE_SECONDS and not meta.deletion_timestamp(obj):
         for finding in _stale(obj, status, conditions):
-            cause = f"{finding.cause}: {shorten(error['message'])}" if error else finding.cause
+            cause = f"{finding.cause}; {when} it reported: {shorten(error['message'])}" if error else finding.cause
             yield _with_event(replace(finding, cause=cause), error)
         if error and not status:
-            cause = f"it has no status, and its operator reports: {shorten(error['message'])}"
+            cause = f"it has no status, and its operator reported {when}: {shorten(error['message'])}"
             yield _with_event(_operator_finding(obj, cause, None, "info"), error)
 
 
 def _latest_error(snapshot: Snapshot, obj: JSONObject) -> JSONObject | None:
     """Return the object's newest event if it reports an error since the last edit. kopf gives it the type Error."""
-    events = snapshot.events(obj)
-    if not events or events[-1].get("type") not in ("Warning", "Error") or not events[-1].get("message"):
+    newest = max(reversed(snapshot.events(obj)), key=_write_order, default=None)
+    if newest is None or newest.get("type") not in ("Warning", "Error") or not newest.get("message"):
         return None
-    return events[-1] if snapshot.age(last_seen(events[-1])) <= _seconds_since_edit(snapshot, obj) else None
+    return newest if snapshot.age(last_seen(newest)) <= _seconds_since_edit(snapshot, obj) else None
+
+
+def _write_order(event: JSONObject) -> tuple[str, int]:
+    """Order events by time, and within a second, in which a retry often follows its failure, by resourceVersion."""
+    version = event["metadata"].get("resourceVersion", "")
+    return last_seen(event), int(version) if version.isdecimal() else 0
 
 
 def _with_event(finding: Finding, event: JSONObject | None) -> Finding:

@@ -85,6 +85,11 @@ class DaemonContext[C: CustomResource[Any, Any] | JSONMapping](Context[C]):
     def record_failure(self, error: Exception) -> None:
         self._in.record_failure(self._raw, Failure.of(error))
 
+    def record_success(self) -> None:
+        if self.retries:
+            self._in.record_recovery(self._raw)
+        self.retries = 0
+
     def stop(self) -> None:
         self.stopped = True
         self._wake.set()
@@ -212,7 +217,7 @@ class Daemons:
             context.retries += 1
             context.crash = error
             return float(min(2 ** (context.retries - 1), _MAX_RESTART_SECONDS))
-        context.retries = 0
+        context.record_success()
         if result is not None and not isinstance(result, Result):
             context.logger.error("the daemon returned %.40r, not Result or None; set ctx.status instead", result)
         return result.after if isinstance(result, Result) and result.after > 0 else None

@@ -16,6 +16,7 @@ from sextant._shared.kube.client.response_status import is_conflict
 
 FAILED: Final = "ReconcileFailed"
 GAVE_UP: Final = "TerminalError"
+RECOVERED: Final = "Recovered"
 _ROUTINE_CONFLICTS: Final = 5
 _MAX_MESSAGE_LENGTH: Final = 1024
 
@@ -43,6 +44,8 @@ class ObjectFailures:
     by_function: dict[Hashable, Failure] = field(default_factory=dict)
     ready: JSONObject | None = None
     """The condition Ready=True that a failure has replaced, and which returns when nothing fails."""
+    has_event: bool = False
+    """Whether an event has told of one of the failures."""
 
     def has_verdict(self, wanted: list[JSONObject], generation: int) -> bool:
         """Whether ``generation`` counts as observed: nothing fails, or the status says what has failed.

@@ -284,6 +284,8 @@ class Invocation:
             raise
         if not failures.by_function:
             self._dependencies.failures.pop(uid(raw), None)
+            if failures.has_event and self._reconciler.definition.is_foreign:  # no condition tells of it
+                self._dependencies.record_recovery(raw)
 
     async def _withdraw_failure(self, raw: JSONObject) -> None:
         """Stop showing the function's failure on an object that its filters no longer match."""
@@ -293,10 +295,11 @@ class Invocation:
     def _record_failure(self, raw: JSONObject, error: Exception) -> None:
         retries = self._failures.get(key_of(raw), 0)
         failure = Failure.of(error, retries)
-        by_function = self._dependencies.failures.setdefault(uid(raw), ObjectFailures()).by_function
-        is_news = by_function.get(self) != failure or not retries or retries >= _SLOW_RETRIES
-        by_function[self] = failure
+        failures = self._dependencies.failures.setdefault(uid(raw), ObjectFailures())
+        is_news = failures.by_function.get(self) != failure or not retries or retries >= _SLOW_RETRIES
+        failures.by_function[self] = failure
         if is_news and not failure.is_routine:
+            failures.has_event = True
             self._dependencies.record_failure(raw, failure)
 
     async def _write_failure(self, raw: JSONObject, context: Context[Any] | None, error: Exception) -> None:

@@ -20,7 +20,7 @@ from sextant._shared.kube.client.cache.informer import Deleted, SharedInformer, 
 from sextant._shared.kube.client.controller.caches import KindCache
 from sextant._shared.kube.client.controller.conditions import Conditions
 from sextant._shared.kube.client.controller.custom import CustomResource, Definition, resource_type
-from sextant._shared.kube.client.controller.failures import Failure, ObjectFailures
+from sextant._shared.kube.client.controller.failures import RECOVERED, Failure, ObjectFailures
 from sextant._shared.kube.client.controller.ownership import OWNER_ANNOTATION, OwnerWriter, can_reference, owner_name
 from sextant._shared.kube.client.discovery import Discovery
 from sextant._shared.kube.client.events import EventRecorder, EventType
@@ -62,6 +62,11 @@ class OperatorDependencies:
     def record_failure(self, obj: JSONObject, failure: Failure) -> None:
         """Leave the reason of a failure where ``kubectl describe`` shows it."""
         self.recorder.event(obj, "Warning", failure.reason, failure.message)
+
+    def record_recovery(self, obj: JSONObject) -> None:
+        """Follow the events of failures with one that ends them, unless another function still fails."""
+        if uid(obj) not in self.failures:
+            self.recorder.event(obj, "Normal", RECOVERED, "the failure has ended", has_own_limit=True)
 
     def cache_for(self, resource: ResourceType, namespace: str) -> KindCache | None:
         """Return the cache that has objects of a kind in ``namespace``, if there is one."""
