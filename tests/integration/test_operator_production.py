@@ -13,6 +13,7 @@ import prometheus_client
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from sextant._shared.foundation.instruments import PROCESS
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.kube.apimachinery.status import StatusError
 from sextant._shared.kube.client.controller.custom import CustomResource, crd, resource_type
@@ -258,12 +259,22 @@ async def test_metrics_have_controller_runtimes_names_and_the_authors_own(reques
             assert await value("controller_runtime_webhook_requests_total", code="200") == requests + 4
             assert await value("controller_runtime_webhook_requests_in_flight") == 0
             assert await value("rest_client_requests_total", method="PATCH") > 0
+            queues = [one.labels for one in await scrape() if one.name.startswith("workqueue_")]
+            assert {one.get("controller") for one in queues if one["name"] == "Pump"} == {"Pump"}
             assert await value("pumps_primed_total") == 4
         finally:
             task.cancel()
             await asyncio.wait([task])
         assert await value("leader_election_master_status", name="pumps") == 0
         await http.close()
+
+
+async def test_requests_are_counted_by_the_servers_host_without_its_password():
+    async with Cluster(ClusterOptions.api_only()) as cluster:
+        await replace(cluster.client(), server="https://me:secret@api.test:6443/prefix").list(CONFIGMAPS, "default")
+    series = {line.rpartition(" ")[0] for line in PROCESS.lines()}
+    assert 'rest_client_requests_total{code="200",host="api.test:6443",method="GET"}' in series
+    assert 'rest_client_request_duration_seconds_count{host="api.test:6443",verb="GET"}' in series
 
 
 TRACED = """

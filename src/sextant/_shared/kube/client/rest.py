@@ -24,7 +24,7 @@ from sextant._shared.kube.client.generics import (
     SameInputT_contra,
     Writable,
 )
-from sextant._shared.kube.client.instruments import REQUEST_SECONDS, REQUESTS
+from sextant._shared.kube.client.instruments import REQUEST_SECONDS, REQUESTS, host_label
 from sextant._shared.kube.client.resources import ResourceType
 from sextant._shared.kube.client.watch import Watch, WatchEvent
 from sextant._shared.wire.http.messages import ClientResponse, ClientStream, Transport, TransportError, WebSocket
@@ -603,16 +603,16 @@ class RestClient:
     async def _send(
         self, method: str, target: str, headers: Pairs, body: bytes, seconds: float | None
     ) -> ClientResponse:
-        began = self.clock.monotonic()
+        began, host = self.clock.monotonic(), host_label(self.server)
         try:
             response = await self.transport.request(method, target, headers=headers, body=body, timeout_seconds=seconds)
         except (TransportError, TimeoutError) as error:
-            REQUESTS.inc("<error>", method)
+            REQUESTS.inc("<error>", host, method)
             if isinstance(error, TimeoutError) and seconds and not error.args:
                 error.args = (f"{method} {self._url(target)}: no answer within {seconds:g} s",)
             raise
-        REQUESTS.inc(str(response.status), method)
-        REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
+        REQUESTS.inc(str(response.status), host, method)
+        REQUEST_SECONDS.observe(self.clock.monotonic() - began, host, method)
         return response
 
     async def _send_in_span(

@@ -50,7 +50,10 @@ def controller_lines(runners: Mapping[str, Runner]) -> Iterator[str]:
 
 
 def _unfinished_work_lines(runners: Mapping[str, Runner]) -> Iterator[str]:
-    ages = {label_text([("name", name)]): runner.queue.metrics.work_ages() for name, runner in runners.items()}
+    ages = {
+        label_text([("controller", name), ("name", name)]): runner.queue.metrics.work_ages()
+        for name, runner in runners.items()
+    }
     sums = [f"{labels} {sum(seconds)}" for labels, seconds in ages.items()]
     longest = [f"{labels} {max(seconds, default=0)}" for labels, seconds in ages.items()]
     yield from family("workqueue_unfinished_work_seconds", "gauge", "Time of all work in progress.", *sums)
