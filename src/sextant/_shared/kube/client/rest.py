@@ -603,7 +603,8 @@ class RestClient:
     async def _send(
         self, method: str, target: str, headers: Pairs, body: bytes, seconds: float | None
     ) -> ClientResponse:
-        began, host = self.clock.monotonic(), host_label(self.server)
+        host = host_label(self.server)
+        began = self.clock.monotonic()
         try:
             response = await self.transport.request(method, target, headers=headers, body=body, timeout_seconds=seconds)
         except (TransportError, TimeoutError) as error:
