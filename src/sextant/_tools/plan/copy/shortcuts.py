@@ -29,9 +29,11 @@ class QuietRecorder(EventRecorder):
         super().__init__(client, "")
         self._recorder = recorder
 
-    def event(self, obj: JSONObject, kind: EventType, reason: str, message: str) -> None:
+    def event(
+        self, obj: JSONObject, kind: EventType, reason: str, message: str, *, has_own_limit: bool = False
+    ) -> None:
         if reason not in _ROUTINE_REASONS:
-            self._recorder.event(obj, kind, reason, message)
+            self._recorder.event(obj, kind, reason, message, has_own_limit=has_own_limit)
 
     async def run(self) -> None:
         await self._recorder.run()
