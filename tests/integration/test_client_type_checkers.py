@@ -16,6 +16,8 @@ pytestmark = pytest.mark.xdist_group("type_checkers")
 PROGRAMS = CHECKOUT / "tests/support/typed_programs"
 PYTHON_BLOCK = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 IMPORTS_THE_CLIENT = re.compile(r"^from sextant\.client\b", re.MULTILINE)
+# Blocks that are inserted into another file, and so use its names.
+FRAGMENTS = {"release_an_operator_0"}
 # The lines that a checker also reports against the last release itself.
 REPORTED_BEFORE = {
     "mypy": {
@@ -40,7 +42,7 @@ def manual_programs(tree):
         for number, block in enumerate(PYTHON_BLOCK.findall(page.read_text())):
             if "def " in block:
                 texts[f"{page.stem.replace('-', '_')}_{number}"] = block
-    return {name: text for name, text in texts.items() if IMPORTS_THE_CLIENT.search(text)}
+    return {name: text for name, text in texts.items() if IMPORTS_THE_CLIENT.search(text) and name not in FRAGMENTS}
 
 
 @pytest.fixture(scope="module")

@@ -490,6 +490,7 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         "_systems/kubernetes/node/net/docker_resolver.py": "a port in pods",
         "_shared/kube/kinds/pod_ports.py": "ports in pods",
         "_shared/kube/client/controller": "operators' own ports",
+        "_systems/kubernetes/extension/deployment.py": "a port in pods",
         "_tools/project": "ports in containers",
         "_tools/dev": "ports in containers",
         "_shared/promlib/discovery": "other programs' ports",
