@@ -21,7 +21,7 @@ from sextant._systems.containers.runtime.image.store import Image
 if TYPE_CHECKING:
     from sextant._systems.containers.runtime.image.transfer import Transfer
 
-RELEASE = "v0.35.1"
+RELEASE = "v0.35.2"
 IMAGE = f"{REPOSITORY}:{RELEASE}"
 _OLDEST = (0, 31, 2)
 """In older releases, a Dockerfile or its front end can reach the machine's files, or leave the steps' sandbox.
