@@ -33,7 +33,7 @@ runs:
         check containers "$CONTAINERS"
         echo "uv=$(command -v uv)" >>"$GITHUB_OUTPUT"
     - if: steps.runner.outputs.uv == '' # the job's own uv stays first on PATH
-      uses: astral-sh/setup-uv@v7
+      uses: astral-sh/setup-uv@36300bab3f61b84e19f32b6bd26b7897f3c7e951 # v10.4.2
       with:
         version: 0.14.1
         enable-cache: false
