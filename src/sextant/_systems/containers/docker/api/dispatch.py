@@ -153,7 +153,7 @@ def _error_reply(error: Exception) -> Response:
         case StatusError():
             status = _STATUS_OF_REFUSAL.get(error.code, 500)
         case BodyTooLargeError():
-            status = 400
+            return json_reply({"message": str(error)}, 400)
         case _:
             status = 500
     return json_reply({"message": one_sentence(error)}, status)

@@ -9,6 +9,17 @@ from sextant._shared.images.oci.platform import Platform, host_platform, normali
 from sextant._shared.images.oci.reference import Reference, is_tag, parse_reference
 from sextant._systems.containers.docker.errors import InvalidParameterError
 
+_SYSTEMS = (
+    "aix", "android", "darwin", "dragonfly", "freebsd", "hurd", "illumos", "ios", "js", "nacl", "netbsd", "openbsd",
+    "plan9", "solaris", "windows", "zos",
+)  # fmt: skip
+_ARCHITECTURES = (
+    "386", "amd64", "amd64p32", "arm", "armbe", "arm64", "arm64be", "loong64", "mips", "mipsle", "mips64", "mips64le",
+    "mips64p32", "mips64p32le", "ppc", "ppc64", "ppc64le", "riscv", "riscv64", "s390", "s390x", "sparc", "sparc64",
+    "wasm",
+)  # fmt: skip
+"""Go's names, by which Docker tells what a platform of one word means."""
+
 
 def parse_name(text: str) -> Reference:
     try:
@@ -54,13 +65,18 @@ def matches(pattern: str, name: str) -> bool:
 
 
 def parse_platform(text: str) -> Platform:
-    """Read ``OS/ARCHITECTURE[/VARIANT]``, an architecture, or ``linux``."""
+    """Read ``OS/ARCHITECTURE[/VARIANT]``, or only a known architecture or operating system."""
     if text.lower() in ("", "linux"):
         return host_platform()
+    if text.lower() in _SYSTEMS:
+        return normalize(text, host_platform().architecture, "")
     match = re.fullmatch(r"(?:([\w-]+)/)?([\w-]+)(?:/([\w.-]+))?", text)
     if match is None:
-        raise InvalidParameterError(f'invalid platform "{text}": cannot parse platform specifier')
-    return normalize(match[1] or "linux", match[2], match[3] or "")
+        raise InvalidParameterError(f'invalid platform "{text}": cannot parse platform specifier: invalid argument')
+    platform = normalize(match[1] or "linux", match[2], match[3] or "")
+    if not match[1] and platform.architecture not in _ARCHITECTURES:
+        raise InvalidParameterError(f'"{text}": unknown operating system or architecture: invalid argument')
+    return platform
 
 
 def require_host_platform(text: str) -> None:

@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import AsyncGenerator
 
+from sextant._shared.foundation.concurrency.tasks import first_of
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.linux.cadvisor import links_of_process
 from sextant._shared.foundation.linux.cgroups import CgroupTree, read_kernel_file
@@ -55,7 +56,7 @@ async def sample_stats(daemon: Daemon, store: ContainerStore, container: Contain
         sample |= {"preread": previous["read"], "precpu_stats": previous["cpu_stats"]}
         yield sample | {"name": f"/{container.name}", "id": container.id}
         previous = sample
-        await daemon.clock.sleep(_INTERVAL_SECONDS)
+        await first_of(daemon.clock.sleep(_INTERVAL_SECONDS), store.wait(container, "removed"))
         if container not in store:
             return
 
