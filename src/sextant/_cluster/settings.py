@@ -74,6 +74,8 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     service_cidr: str = SERVICE_CIDR
     mtu: int = 0
     """The MTU of this machine's pods, or 0 to follow the uplink."""
+    max_pods: int = 0
+    """How many pods each node of this machine may run, or 0 for ``maxPods`` of ``kubelet.yaml``."""
     disabled: tuple[str, ...] = ()
     """The bundled parts that the user turned off, by their names in ``cluster.bundled.parts``."""
     publish: str = ""

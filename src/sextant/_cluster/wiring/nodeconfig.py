@@ -138,6 +138,7 @@ def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: boo
     """Return the agent's configuration. Without ``has_listeners``, another process serves DNS and published ports."""
     name = settings.effective_node_name
     kubelet = _usable_kubelet_configuration(layout)
+    kubelet = replace(kubelet, max_pods=settings.max_pods or kubelet.max_pods)
     tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
     has_configured_cni = _has_configured_cni(layout)
     cluster = cluster_layout(layout, settings)

@@ -15,6 +15,7 @@ from sextant._shared.kube.apimachinery.quantity import Quantity
 from sextant._systems.kubernetes.node.pod.resources import amount
 from sextant._systems.kubernetes.node.thresholds import DEFAULT_HARD, Threshold, parse_thresholds
 
+DEFAULT_MAX_PODS = 110
 _Reserved = dict[Literal["cpu", "memory", "ephemeral-storage", "pid"], str | int | float]
 
 
@@ -34,6 +35,7 @@ class KubeletConfiguration:
     system_reserved: Mapping[str, int] = field(default_factory=dict)
     enforces_allocatable: bool = True
     cgroup_root: str = "/"
+    max_pods: int = DEFAULT_MAX_PODS
     pod_pids_limit: int = -1
     container_log_max_bytes: int = 10 << 20
     container_log_max_files: int = 5
@@ -57,6 +59,7 @@ class _Document(msgspec.Struct, rename="camel"):
     system_reserved: _Reserved = {}
     enforce_node_allocatable: list[Literal["pods", "none"]] = msgspec.field(default_factory=lambda: ["pods"])
     cgroup_root: str = "/"
+    max_pods: Annotated[int, msgspec.Meta(ge=0)] = DEFAULT_MAX_PODS
     pod_pids_limit: int = -1
     container_log_max_size: str | int = "10Mi"
     container_log_max_files: Annotated[int, msgspec.Meta(ge=2)] = 5
@@ -103,6 +106,7 @@ def _parsed(document: _Document) -> KubeletConfiguration:
         system_reserved=_reserved(document.system_reserved),
         enforces_allocatable="pods" in document.enforce_node_allocatable,
         cgroup_root=posixpath.normpath("/" + document.cgroup_root.lstrip("/")),
+        max_pods=document.max_pods or DEFAULT_MAX_PODS,
         pod_pids_limit=document.pod_pids_limit,
         container_log_max_bytes=log_bytes,
         container_log_max_files=document.container_log_max_files,

@@ -125,5 +125,6 @@ def _node_settings(
         kubelet_port=saved.kubelet_port,
         node_ip=saved.node_ip if saved.node_ip in local_addresses() else "",
         mtu=saved.mtu,
+        max_pods=saved.max_pods,
         host_paths=saved.host_paths,
     )

@@ -104,6 +104,11 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     help="The MTU of new pods; 0 picks one that fits the uplink, up to 1500.  [default: the last one, else 0]",
 )
 @click.option(
+    "--max-pods",
+    type=click.IntRange(0),
+    help="How many pods each node may run; 0 takes maxPods of kubelet.yaml, or 110.  [default: the last one, else 0]",
+)
+@click.option(
     "--store",
     metavar="etcd://HOST:PORT,...",
     callback=checked_store,
@@ -290,6 +295,7 @@ def _checked_settings(
     from sextant._cluster.stores import require_stores
     from sextant._cluster.supervision import preflight
     from sextant._cluster.supervision.node_setup import require_nodes
+    from sextant._cluster.supervision.pod_limit import require_room_for_pods
     from sextant._cluster.systems import chosen
     from sextant._cluster.wiring.ranges import with_ranges
 
@@ -312,6 +318,7 @@ def _checked_settings(
     preflight.require_node(settings, layout)
     settings = with_ranges(layout, settings, choices.get("cluster_cidr"), choices.get("service_cidr"))
     require_nodes(layout, settings, is_asked=choices.get("nodes") is not None)
+    require_room_for_pods(layout, settings)
     return settings
 
 
@@ -383,6 +390,7 @@ def settings_for(
     nodes: int | None = None,
     enabled: tuple[str, ...] | None = None,
     kubernetes_version: str | None = None,
+    max_pods: int | None = None,
 ) -> ClusterSettings:
     """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
 
@@ -399,6 +407,7 @@ def settings_for(
         "advertise_address": advertise_address,
         "store": store,
         "mtu": mtu,
+        "max_pods": max_pods,
         "nodes": nodes,
         "publish": publish,
         "kubernetes_version": kubernetes_version,

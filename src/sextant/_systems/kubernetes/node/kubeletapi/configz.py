@@ -8,7 +8,7 @@ from sextant._shared.kube.apimachinery.quantity import Quantity
 from sextant._systems.kubernetes.node.config import NodeConfig
 from sextant._systems.kubernetes.node.kubeletconfig import KubeletConfiguration
 from sextant._systems.kubernetes.node.machine.capacity import NodeCapacity
-from sextant._systems.kubernetes.node.machine.registration import LEASE_SECONDS, MAX_PODS
+from sextant._systems.kubernetes.node.machine.registration import LEASE_SECONDS
 from sextant._systems.kubernetes.node.thresholds import Amount
 
 
@@ -24,7 +24,7 @@ def configz(config: NodeConfig, capacity: NodeCapacity) -> JSONObject:
             "clusterDomain": config.network.domain,
             "clusterDNS": [config.network.dns_address],
             "podCIDR": config.pod_cidr,
-            "maxPods": MAX_PODS,
+            "maxPods": kubelet.max_pods,
             "nodeLeaseDurationSeconds": LEASE_SECONDS,
             "containerRuntimeEndpoint": f"unix://{config.cri_socket}",
             "cgroupDriver": "cgroupfs",

@@ -31,12 +31,13 @@ class NodeCapacity:
         self._tree = tree
 
     def capacity(self) -> dict[str, int]:
-        """Return the node's capacity: CPU in millicores, memory and storage in bytes, and the number of PIDs."""
+        """Return the node's capacity: CPU in millicores, memory and storage in bytes, and numbers of PIDs and pods."""
         return {
             "cpu": len(os.sched_getaffinity(0)) * 1000,
             MEMORY: self._memory().capacity,
             STORAGE: _file_system("nodefs", self.data_dir)["nodefs.available"].capacity,
             "pid": self._pids().capacity,
+            "pods": self._config.max_pods,
         }
 
     def kube_reserved(self) -> Mapping[str, int]:

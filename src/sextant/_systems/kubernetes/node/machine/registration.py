@@ -35,7 +35,6 @@ from sextant._systems.kubernetes.node.volumes.claims import persistent_directory
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_SECONDS = 40
 RENEW_SECONDS = 10.0
-MAX_PODS = 110
 KUBELET_VERSION = f"v{NEWEST}.0"
 DECLARED_FEATURES = (
     "InPlacePodLevelResourcesVerticalScaling",
@@ -177,7 +176,7 @@ def healthy_conditions() -> list[JSONObject]:
 
 def _quantities(amounts: Mapping[str, int]) -> dict[str, str]:
     sizes = {name: f"{amounts[name] // 1024}Ki" for name in ("memory", "ephemeral-storage")}
-    return {"cpu": str(Quantity.of_milli(amounts["cpu"])), **sizes, "pods": str(MAX_PODS)}
+    return {"cpu": str(Quantity.of_milli(amounts["cpu"])), **sizes, "pods": str(amounts["pods"])}
 
 
 def _node_info(runtime: JSONObject) -> JSONObject:

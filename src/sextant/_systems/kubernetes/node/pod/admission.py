@@ -69,6 +69,8 @@ def lacking(pod: JSONMapping, others: Sequence[JSONMapping], node: JSONMapping) 
         is_known = name in allocatable or name not in _LABELS
         if is_known and wanted and used.get(name, 0) + wanted > capacity and name not in claimed_resources(pod):
             text = f"requested: {wanted}, used: {used.get(name, 0)}, capacity: {capacity}"
+            if name == "pods":
+                text += " (see maxPods in the node's kubelet.yaml, or 'sextant up --max-pods')"
             return _rejected(f"OutOf{name}", f"Node didn't have enough resource: {name}, {text}")
     return None
 
