@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from sextant._systems.containers.docker.buildkit.programs import DIGEST
 from sextant._systems.containers.docker.buildkit.programs import IMAGE as BUILDKIT_IMAGE
 from tests.support.clusters import needs_node, until
 from tests.support.docker.buildkit import (
@@ -21,24 +22,24 @@ from tests.support.docker.buildkit import (
     require_peers,
     succeeds,
 )
-from tests.support.docker.engines import MIRROR, host, running, serving, sextant_on
-from tests.support.docker.images import IMAGE, write
+from tests.support.docker.engines import host, running, serving, sextant_on
+from tests.support.docker.images import IMAGE, store_image, write
 from tests.support.docker.registry_gate import PORT
 from tests.support.rootless import OUTSIDE, why_not_rootless
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400)]
 with_and_without_root = pytest.mark.parametrize("is_rootless", [False, True])
-SHORT_IDLE_TIME = """
+PATCH = """
 import sys
 from importlib.machinery import PathFinder
 
 class Patcher:
     def find_spec(name, path, target=None):
-        if name != "sextant._systems.containers.docker.buildkit.service":
+        if name != "sextant._systems.containers.docker.buildkit.%s":
             return None
         spec = PathFinder.find_spec(name, path)
         run = spec.loader.exec_module
-        spec.loader.exec_module = lambda module: (run(module), setattr(module, "IDLE_SECONDS", 2.0))
+        spec.loader.exec_module = lambda module: (run(module), setattr(module, %r, %r))
         return spec
 
 sys.meta_path.insert(0, Patcher)
@@ -71,23 +72,44 @@ def engine_with(*variables, is_rootless=False, programs=PROGRAMS):
     return running(start, is_rootless=is_rootless)
 
 
-def publish_stand_in(engine):
-    """Put an image with BuildKit's programs into the host's registry, which is the mirror of Docker Hub."""
+def stand_in_layer():
     files = io.BytesIO()
     with tarfile.open(fileobj=files, mode="w") as archive:
         for name in ("buildkitd", "buildctl"):
             archive.add(PROGRAMS / name, f"usr/bin/{name}")
-    write(engine.cluster.data_dir / f"certs.d/{MIRROR}/hosts.toml", f'server = "http://{MIRROR}"\n'.encode())
-    name = f"{MIRROR}/{BUILDKIT_IMAGE}"
-    engine.ok("POST", "/images/create", files.getvalue(), fromSrc="-", repo=name)
-    engine.ok("POST", f"/images/{name}/push")
-    engine.ok("DELETE", f"/images/{name}")
+    return files.getvalue()
+
+
+def publish_stand_in(engine):
+    """Put an image with BuildKit's programs into the host's mirror of Docker Hub, and return its digest."""
+    storage = engine.cluster.root / "registry/docker/registry/v2"
+    return store_image(storage, BUILDKIT_IMAGE, stand_in_layer(), ["buildkitd"])
+
+
+def with_pinned_stand_in(engine):
+    patches = engine.cluster.root / "patches"
+    write(patches / "sitecustomize.py", (PATCH % ("programs", "DIGEST", publish_stand_in(engine))).encode())
+    engine.cluster.prefix += ["env", f"PYTHONPATH={patches}"]
+    return sextant_on(engine)
+
+
+def test_another_image_under_the_tag_is_not_run_unless_the_user_loads_it():
+    with engine_with(programs=None) as engine:
+        publish_stand_in(engine)
+        engine.ok("POST", "/images/create", fromImage=BUILDKIT_IMAGE)
+        assert f"{BUILDKIT_IMAGE}@{DIGEST} could not be pulled" in engine.ok("GET", "/sextant/builder")["Reason"]
+        assert buildkit_processes(engine) == []
+        archive = engine.cluster.root / "buildkit.tar"
+        for line in (f"save -o {archive} {BUILDKIT_IMAGE}", f"rmi {BUILDKIT_IMAGE}", f"load -i {archive}"):
+            succeeds(engine, line)
+        assert engine.ok("GET", "/sextant/builder")["Name"] == "buildkit"
 
 
 @with_and_without_root
 def test_the_programs_come_from_the_image(is_rootless):
-    with engine_with(is_rootless=is_rootless, programs=None) as engine:
-        publish_stand_in(engine)
+    if is_rootless and (reason := why_not_rootless()):
+        pytest.skip(reason)
+    with running(with_pinned_stand_in, is_rootless=is_rootless) as engine:
         assert "the first build pulls it" in engine.ok("GET", "/sextant/builder", probe=1)["Reason"]
         assert engine.request("GET", "/_ping").headers["Builder-Version"] == "1"
         assert engine.ok("GET", "/system/df", type="build-cache")["BuildCache"] == []
@@ -107,7 +129,7 @@ def test_without_buildkit_a_build_names_the_cause_and_the_remedy(tmp_path):
     with engine_with(programs=tmp_path) as engine:
         folder = project(engine, f"FROM {IMAGE}")
         failed = docker(engine, "build .", folder)
-        for part in ("not of version 0.31.2 or later", f"{BUILDKIT_IMAGE} could not be pulled", "DOCKER_BUILDKIT=0"):
+        for part in ("not of version 0.31.2 or later", f"{DIGEST} could not be pulled", "DOCKER_BUILDKIT=0"):
             assert part in failed.err
         requests = (engine.cluster.root / "registry.log").read_text().count("moby/buildkit")
         assert engine.ok("GET", "/sextant/builder")["Name"] == "buildah"
@@ -139,7 +161,7 @@ def test_buildkit_can_be_turned_off():
 def test_an_idle_cluster_has_no_buildkit(is_rootless):
     with tempfile.TemporaryDirectory() as patches:
         Path(patches).chmod(0o755)
-        Path(patches, "sitecustomize.py").write_text(SHORT_IDLE_TIME)
+        Path(patches, "sitecustomize.py").write_text(PATCH % ("service", "IDLE_SECONDS", 2.0))
         with engine_with(f"PYTHONPATH={patches}", is_rootless=is_rootless) as engine:
             assert engine.ok("POST", "/build/prune")["SpaceReclaimed"] == 0
             assert not (engine.cluster.data_dir / "runtime/docker/buildkit-v1").exists()

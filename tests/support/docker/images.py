@@ -49,11 +49,12 @@ def write(file: Path, content: bytes) -> None:
     file.write_bytes(content)
 
 
-def store_image(storage: Path, name: str) -> None:
+def store_image(storage: Path, name: str, layer: bytes, command: list[str]) -> str:
+    """Store an image of Docker Hub with one layer, and return its digest."""
     from sextant._shared.images.oci.platform import host_platform
 
     repository, tag = name.split(":")
-    links = storage / "repositories/library" / repository
+    links = storage / "repositories" / (repository if "/" in repository else f"library/{repository}")
 
     def store(kind: str, content: bytes, folder: str = "_layers") -> dict:
         digest = digest_of(content)
@@ -62,12 +63,11 @@ def store_image(storage: Path, name: str) -> None:
         write(links / folder / "sha256" / digits / "link", digest.encode())
         return {"mediaType": f"application/vnd.docker.{kind}", "size": len(content), "digest": digest}
 
-    layer = layer_of(name)
     config = {
         "architecture": host_platform().architecture,
         "os": "linux",
         "created": CREATED,
-        "config": {"Env": [PATH], "Cmd": COMMANDS[name]},
+        "config": {"Env": [PATH], "Cmd": command},
         "history": [{"created": CREATED, "created_by": "ADD rootfs.tar /"}],
         "rootfs": {"type": "layers", "diff_ids": [digest_of(layer)]},
     }
@@ -79,9 +79,10 @@ def store_image(storage: Path, name: str) -> None:
     }
     stored = store("distribution.manifest.v2+json", json.dumps(manifest).encode(), "_manifests/revisions")
     write(links / "_manifests/tags" / tag / "current/link", stored["digest"].encode())
+    return stored["digest"]
 
 
 def fill_registry(root: Path) -> None:
     """Write the images as docker-registry's file system driver stores them, which is much quicker than pushing."""
-    for name in COMMANDS:
-        store_image(root / "docker/registry/v2", name)
+    for name, command in COMMANDS.items():
+        store_image(root / "docker/registry/v2", name, layer_of(name), command)

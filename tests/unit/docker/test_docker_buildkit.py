@@ -1,12 +1,17 @@
 """The engine's edits of BuildKit's requests, and the programs and settings with which it runs BuildKit."""
 
+import base64
+import json
 import shutil
 import subprocess
 import tomllib
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.images.errors import UnavailableError
 from sextant._systems.containers.docker.buildkit import exports, process, programs, settings
 from sextant._systems.containers.docker.buildkit.protocol import MESSAGES, read_map, write_map
 from sextant._systems.containers.runtime.config import RuntimeConfig
@@ -84,6 +89,28 @@ async def test_a_release_with_known_escapes_from_its_sandbox_is_not_used(tmp_pat
     monkeypatch.delenv("SEXTANT_BUILDER", raising=False)
     daemon = SimpleNamespace(directory=tmp_path, metadata=SimpleNamespace(images=SimpleNamespace(find=lambda _: None)))
     assert await programs.Programs(daemon).is_at_hand() == is_used
+
+
+async def test_the_pull_names_the_digest_and_a_new_login_is_tried_at_once(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.delenv("SEXTANT_BUILDER", raising=False)
+    pull = AsyncMock(side_effect=UnavailableError("too many requests"))
+    daemon = SimpleNamespace(
+        directory=tmp_path,
+        clock=SystemClock(),
+        metadata=SimpleNamespace(images=SimpleNamespace(find=lambda _: None, all=list)),
+        plugin=lambda _: SimpleNamespace(pull=pull),
+    )
+    search = programs.Programs(daemon)
+    login = {"https://index.docker.io/v1/": {"auth": base64.b64encode(b"ann:secret").decode()}}
+    for auths in ({}, {}, login, login):
+        (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+        with pytest.raises(programs.NoBuildKitError, match="too many requests"):
+            await search.obtain()
+    name = f"{programs.IMAGE}@{programs.DIGEST}"
+    sent = [call.args[:2] for call in pull.call_args_list]
+    assert sent == [(name, {}), (name, {"username": "ann", "password": "secret"})]
 
 
 @pytest.mark.skipif(not shutil.which("ssh"), reason="ssh is not installed")

@@ -13,6 +13,9 @@ from sextant._shared.foundation.files.atomic import fsync_dir
 from sextant._shared.foundation.files.trees import remove_tree
 from sextant._shared.foundation.programs import find_program, output_of
 from sextant._shared.images.oci.manifest import chain_ids
+from sextant._shared.images.oci.reference import DEFAULT_HOST
+from sextant._shared.images.remote.access import user_access
+from sextant._shared.images.remote.auth import Credentials
 from sextant._systems.containers.docker.buildkit import REPOSITORY
 from sextant._systems.containers.docker.daemon import Daemon
 from sextant._systems.containers.docker.errors import UnsupportedError
@@ -21,7 +24,9 @@ from sextant._systems.containers.runtime.image.store import Image
 if TYPE_CHECKING:
     from sextant._systems.containers.runtime.image.transfer import Transfer
 
-RELEASE = "v0.35.2"
+RELEASE = "v0.35.1"
+DIGEST = "sha256:baf6138eb8c37644800c7c913fba051e840ebb9ba13eaf92d92ef9a1712d0b4c"
+"""That of the release's index, which ``docker buildx imagetools inspect`` prints. A tag could be moved."""
 IMAGE = f"{REPOSITORY}:{RELEASE}"
 _OLDEST = (0, 31, 2)
 """In older releases, a Dockerfile or its front end can reach the machine's files, or leave the steps' sandbox.
@@ -34,7 +39,7 @@ _RESOLVE_SECONDS = 15.0
 _DOWNLOAD_SECONDS = 1800.0
 _RETRY_SECONDS = 600.0
 _REMEDY = (
-    f"Put buildkitd and buildctl on the cluster's PATH, or get the image with 'docker pull {IMAGE}' or 'docker load'. "
+    "Put buildkitd and buildctl on the cluster's PATH, or get the image with 'docker pull' or 'docker load'. "
     "To build with buildah instead, set DOCKER_BUILDKIT=0"
 )
 
@@ -64,6 +69,7 @@ class Programs:
         self._versions: dict[tuple[str, int], str] = {}
         """What ``buildkitd --version`` has printed, by the program's path and time of change."""
         self._pull_failure = ""
+        self._failed_login = Credentials()
         self._next_pull = 0.0
 
     @property
@@ -94,7 +100,7 @@ class Programs:
         found = await self._on_path()
         if isinstance(found, Installation):
             return found
-        if self._folder.exists() or self._daemon.metadata.images.find(IMAGE):
+        if self._folder.exists() or self._local_image():
             return self._extracted()
         outlook = self._pull_failure or f"the first build pulls it in the image {IMAGE}"
         raise NoBuildKitError(f"{found}, and {outlook}")
@@ -140,7 +146,7 @@ class Programs:
         """Copy the programs out of the image. An image that was pulled only for this does not stay."""
         images = self._daemon.metadata.images
         known = {image.id for image in images.all()}
-        image = images.find(IMAGE) or await self._pull()
+        image = self._local_image() or await self._pull()
         async with images.lease():
             await images.unpack(image)
             sources = [self._file_in(image, f"usr/bin/{name}") for name in _NAMES]
@@ -149,18 +155,31 @@ class Programs:
             images.remove(image)
             await images.collect_in_thread()
 
+    def _local_image(self) -> Image | None:
+        """Return the node's image with the pinned digest, or else one that the user has loaded under the tag."""
+        images = self._daemon.metadata.images
+        if pinned := images.find(f"{REPOSITORY}@{DIGEST}"):
+            return pinned
+        tagged = images.find(IMAGE)
+        if tagged and any(name.startswith(f"{DEFAULT_HOST}/{REPOSITORY}@") for name in tagged.digests):
+            return None  # a registry has given another image for the tag
+        return tagged
+
     async def _pull(self) -> Image:
         clock = self._daemon.clock
-        if self._pull_failure and clock.monotonic() < self._next_pull:
+        login = await _users_login()
+        if self._pull_failure and clock.monotonic() < self._next_pull and login == self._failed_login:
             raise NoBuildKitError(self._pull_failure)
         transfer: Transfer = self._daemon.plugin("transfer")
+        name = f"{IMAGE}@{DIGEST}"
         try:
             async with timeout(clock, _RESOLVE_SECONDS) as limit:
                 download_end = asyncio.get_running_loop().time() + _DOWNLOAD_SECONDS
-                image = await transfer.pull(IMAGE, {}, lambda *_: limit.reschedule(download_end))
+                image = await transfer.pull(name, login.to_cri(), lambda *_: limit.reschedule(download_end))
         except (SextantError, OSError) as error:
             cause = "its registry has not answered in time" if isinstance(error, TimeoutError) else one_sentence(error)
-            self._pull_failure = f"the image {IMAGE} could not be pulled: {cause}"
+            self._pull_failure = f"the image {name} could not be pulled: {cause}"
+            self._failed_login = login
             self._next_pull = clock.monotonic() + _RETRY_SECONDS
             raise NoBuildKitError(self._pull_failure) from error
         self._pull_failure = ""
@@ -176,6 +195,15 @@ class Programs:
             if path.is_file() and path.resolve() == path:  # a link would lead to a file of the machine
                 return path
         raise NoBuildKitError(f"the image {IMAGE} has no file /{name}")
+
+
+async def _users_login() -> Credentials:
+    """Return the login at Docker Hub of the user who runs the cluster. buildx sends none when it connects."""
+    try:
+        access = await asyncio.to_thread(user_access)
+        return await access.login(DEFAULT_HOST, REPOSITORY)
+    except SextantError as error:
+        raise NoBuildKitError(f"the login for the image {IMAGE} cannot be read: {one_sentence(error)}") from error
 
 
 def _require_turned_on() -> None:
