@@ -14,6 +14,7 @@ from sextant._cluster.images import NodeImageStore
 from sextant._cluster.layout import Layout
 from tests.support.clusters import needs_node, until
 from tests.support.docker.client import tar_of
+from tests.support.docker.engines import serving
 from tests.support.docker.images import IMAGE
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
@@ -51,6 +52,22 @@ def build(docker, text, files=(), **query):
     return docker.request(
         "POST", "/build", lzma.compress(tar_of({"Dockerfile": text.encode(), **dict(files)})), **query
     )
+
+
+@needs_buildah
+def test_the_context_may_be_an_archive_or_a_dockerfile_at_a_url(docker, tmp_path):
+    text = f"FROM {IMAGE}\nLABEL kind=%s"
+    (tmp_path / "text").write_text(text % "text")
+    (tmp_path / "archive").write_bytes(lzma.compress(tar_of({"Dockerfile": (text % "archive").encode()})))
+    server = [sys.executable, "-u", "-m", "http.server", "-b", "127.0.0.1", "-d", str(tmp_path), "8123"]
+    with serving([*docker.cluster.prefix, *server], tmp_path / "log", "Serving"):
+        for kind in ("text", "archive"):
+            reply = docker.request("POST", "/build", remote=f"http://127.0.0.1:8123/{kind}", t="from-url")
+            assert "Successfully tagged" in reply.text
+            assert docker.ok("GET", "/images/from-url/json")["Config"]["Labels"] == {"kind": kind}
+            docker.ok("DELETE", "/images/from-url")
+        assert "status 404" in docker.request("POST", "/build", remote="http://127.0.0.1:8123/absent").text
+    assert docker.request("POST", "/build", remote="http://127.0.0.1:8123/a.git#main").status == 400
 
 
 def check_a_build(docker, name):

@@ -1,8 +1,8 @@
 """Fetching a single file from a path, a URL or a registry."""
 
 import asyncio
-from collections.abc import Collection
-from contextlib import AsyncExitStack
+from collections.abc import AsyncGenerator, Collection
+from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
 from urllib.parse import unquote, urljoin, urlsplit
 
@@ -66,6 +66,17 @@ def _read(path: Path, max_bytes: int) -> bytes:
 
 
 async def _download(location: str, max_bytes: int, egress: EgressPolicy | None) -> bytes:
+    data = bytearray()
+    async with aclosing(stream_url(location, egress)) as pieces:
+        async for piece in pieces:
+            data += piece
+            if len(data) > max_bytes:
+                raise ImageError(f"{location} has more than {max_bytes} bytes")
+    return bytes(data)
+
+
+async def stream_url(location: str, egress: EgressPolicy | None = None) -> AsyncGenerator[bytes]:
+    """Yield the body of an HTTP or HTTPS URL, after its redirects."""
     async with AsyncExitStack() as stack:
         http = RegistryHttp(RegistryHost(urlsplit(location).netloc), SystemClock(), silence=30, egress=egress)
         stack.push_async_callback(http.close)
@@ -80,9 +91,5 @@ async def _download(location: str, max_bytes: int, egress: EgressPolicy | None) 
                 raise ImageError(f"{location} redirects to an address without TLS")
         if reply.status != 200:
             raise ImageError(f"{location} answered with status {reply.status}")
-        data = bytearray()
         while piece := await reply.read():
-            data += piece
-            if len(data) > max_bytes:
-                raise ImageError(f"{location} has more than {max_bytes} bytes")
-        return bytes(data)
+            yield piece

@@ -22,7 +22,7 @@ _LIMITS = {
     "cgroupparent": "cgroup-parent",
 }
 """buildah's option for each parameter that needs a cgroup."""
-_REFUSED = ("outputs", "remote", "securityopt", "squash", "isolation")
+_REFUSED = ("outputs", "securityopt", "squash", "isolation")
 _UNSET = ("", "0", "false", "no", "none", "null", "[]", "default")
 
 
@@ -33,6 +33,8 @@ class BuildOptions(NamedTuple):
     tags: list[Reference]
     labels: dict[str, str]
     pulls: bool
+    remote: str
+    """The URL of the context, or "" if that is the request's body."""
 
 
 class _Ulimit(Body):
@@ -54,6 +56,11 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
     if refused := enabled.intersection(_REFUSED):
         raise InvalidParameterError(f"the build option {min(refused)} is not supported by Sextant")
     require_host_platform(given.get("platform", ""))
+    remote = given.get("remote", "")
+    if remote and (not remote.startswith(("http://", "https://")) or remote.partition("#")[0].endswith(".git")):
+        raise InvalidParameterError(
+            "the build option remote takes only the URL of an archive or a Dockerfile: for Git, build with BuildKit"
+        )
     options = [f"--{_LIMITS[key]}={given[key]}" for key in sorted(limits)]
     options += [f"--shm-size={given['shmsize']}"] if "shmsize" in enabled else []
     for limit in decode(given.get("ulimits", "").encode(), list[_Ulimit]):
@@ -73,7 +80,8 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
         reuses_steps=has_cache and "nocache" not in enabled,
     )
     tags = list(dict.fromkeys(parse_tag(tag) for tag in query.get("t", ()) if tag))
-    return BuildOptions(job, tags, decode(given.get("labels", "").encode(), dict[str, str]), "pull" in enabled)
+    labels = decode(given.get("labels", "").encode(), dict[str, str])
+    return BuildOptions(job, tags, labels, "pull" in enabled, remote)
 
 
 def _network_options(mode: str, extra_hosts: list[str]) -> Iterator[str]:

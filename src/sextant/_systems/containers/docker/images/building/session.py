@@ -25,6 +25,7 @@ from sextant._systems.containers.docker.errors import DockerError, ForbiddenErro
 from sextant._systems.containers.docker.images import registries
 from sextant._systems.containers.docker.images.building.cache import open_cache
 from sextant._systems.containers.docker.images.building.options import BuildOptions
+from sextant._systems.containers.docker.images.building.remote import downloaded
 from sextant._systems.containers.docker.images.catalog import Catalog, is_id_prefix
 from sextant._systems.containers.docker.images.creation import store_manifest
 from sextant._systems.containers.docker.images.logins import host_of
@@ -56,7 +57,9 @@ class Build:
         daemon = self._catalog.daemon
         async with AsyncExitStack() as stack:
             job = self._options.job
-            job.archive = str(await stack.enter_async_context(received(daemon, body)))
+            remote = self._options.remote
+            context = downloaded(daemon, remote, job.dockerfile) if remote else received(daemon, body)
+            job.archive = str(await stack.enter_async_context(context))
             job.cache = str(self._cache.root.parent)
             job.runtime = str(daemon.context.config.image_root)
             reader, writer = await stack.enter_async_context(_worker(daemon))
