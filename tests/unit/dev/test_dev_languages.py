@@ -83,7 +83,11 @@ def test_how_a_node_package_starts(tmp_path, package, files, command, port):
         (SERVER | {".tool-versions": "ruby 3\nnodejs 24.1.0"}, "node:24"),
         (SERVER | {"package.json": {"engines": {"node": ">=14 <21"}}}, "node:20"),
         (SERVER | {"package.json": {"engines": {"node": "^16.13 || 18.x"}}}, "node:18"),
-        (SERVER | {".nvmrc": "$(id)\nRUN id"}, "node:22"),
+        (SERVER | {".nvmrc": "$(id)\nRUN id"}, "node:26"),
+        (SERVER | {".nvmrc": "lts/lithium"}, "node:26"),
+        (SERVER | {"package.json": {"engines": {"node": ">=20 <25"}}}, "node:24"),
+        (GO | {"go.mod": "module a"}, "golang:1.27"),
+        ({"pom.xml": "<project/>", "src/main/App.java": JAVA_MAIN}, "maven:3-eclipse-temurin-25"),
         (GO, "golang:1.22"),
         (GO | {"go.mod": "module a\r\ngo 1.23\r\ntoolchain go1.25.1\r\n"}, "golang:1.25"),
         ({"pom.xml": "<java.version>1.8</java.version>", "src/main/App.java": JAVA_MAIN}, "maven:3-eclipse-temurin-8"),
@@ -281,7 +285,7 @@ def test_a_site_is_not_reached_at_its_base_images_port(tmp_path):
 def test_a_link_out_of_the_project_is_not_read(tmp_path):
     fill(tmp_path, below("app", SERVER) | {"outside": "18"})
     (tmp_path / "app/.nvmrc").symlink_to(tmp_path / "outside")
-    assert "node:22" in parsed(tmp_path / "app", {}).images()
+    assert "node:26" in parsed(tmp_path / "app", {}).images()
 
 
 OWN_PYTHON = "{}.{}".format(*sys.version_info)
@@ -296,8 +300,8 @@ OWN_PYTHON = "{}.{}".format(*sys.version_info)
         ({"requirements.txt": "Pillow==8.3.2 \\\n  --hash=sha256:0\nnumpy"}, "3.10", "pillow==8.3.2 is not made"),
         ({"requirements.txt": "numpy<1.19.3\npandas==1.3.5"}, "3.8", "numpy<1.19.3 is not made"),
         ({"requirements.txt": "Django==1.10.*"}, "3.6", "django==1.10.* is not made"),
-        ({"requirements.txt": "psycopg2"}, OWN_PYTHON, "psycopg2 is compiled"),
-        ({"Procfile": "web: ./migrate && gunicorn a:b"}, OWN_PYTHON, "its Procfile needs a shell"),
+        ({"requirements.txt": "psycopg2"}, "3.15", "psycopg2 is compiled"),
+        ({"Procfile": "web: ./migrate && gunicorn a:b"}, "3.15", "its Procfile needs a shell"),
     ],
 )
 def test_a_python_project_that_needs_another_python_gets_its_image(tmp_path, files, version, reason):
@@ -366,7 +370,7 @@ def test_a_compose_build_gets_a_stage_for_the_archive_that_it_lacks(tmp_path, co
     assert bool(source.dockerfile_text) == bool(copied)
     if copied:
         dockerfile = Dockerfile(tmp_path, text=source.dockerfile_text)
-        assert dockerfile.images() == ["jre:8", "maven:3-eclipse-temurin-21"]
+        assert dockerfile.images() == ["jre:8", "maven:3-eclipse-temurin-25"]
         assert str(dockerfile.stages[1].instructions[-2]) == f"COPY --from=sextant-archive {copied}"
         assert dockerfile.destinations("src/main/App.java", "/") is None
 

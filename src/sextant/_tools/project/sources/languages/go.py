@@ -31,7 +31,7 @@ _TASK_FILES = ("Makefile", "Procfile", ".air.toml", "Taskfile.yml", "justfile")
 _TOOL = re.compile(r"migrat|seed|gen|worker|cli$|ctl$|tool|test")
 _FIRST_BINDING_MINOR = 21
 """Before Go 1.21 the ``go`` line names only the language's version, and dependencies may need a newer compiler."""
-_DEFAULT_MINOR = 24
+_DEFAULT_MINOR = 27
 _PROGRAM = "/opt/app/program"
 
 

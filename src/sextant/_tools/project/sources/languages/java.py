@@ -37,6 +37,8 @@ _GRADLE_IMAGES = {
     "9": (17, 21, 24, 25, 26),
 }
 """The releases of Java in the tags ``gradle:VERSION-jdkRELEASE``."""
+_FIRST_GRADLE = {8: (0,), 11: (5,), 17: (7, 3), 21: (8, 5), 25: (9, 1)}
+"""The first version of Gradle that runs on each long-term release."""
 _NOT_MODULES = re.compile(r"[._].*|src|target|build|buildSrc|build-logic|node_modules|examples?|samples?")
 _HIDDEN = re.compile(r"\..*")
 _COMMENT = re.compile(r"<!--.*?-->|^\s*//[^\n]*", re.DOTALL | re.MULTILINE)
@@ -353,12 +355,19 @@ def _java_release(build: _Build, module: str, named: int) -> int:
     boot = first_group(r"""(?:starter-parent</artifactId>\s*<version>|\.boot["')]+ version ["'])([0-9])""", text)
     wanted = max(17 * (boot >= "3"), named)
     if not wanted:
-        gradle = (9,) if build.is_maven else _gradle_version(folder)
-        wanted = 8 if boot or gradle < (5,) else 11 if gradle < (7, 3) else 17 if gradle < (8, 5) else 21
+        wanted = 8 if boot else _newest_release(build)
     is_exact = "JavaLanguageVersion" in text or "jvmToolchain" in text or "enable-preview" in text
     has_images = wanted >= _BEFORE_TEMURIN.start and (build.is_maven or _has_gradle_wrapper(folder))
     has_images |= wanted > 21 and _gradle_image(folder, wanted)[1] == wanted  # rounding up would need Gradle 9
     return wanted if is_exact or has_images else _long_term(wanted)
+
+
+def _newest_release(build: _Build) -> int:
+    """Return the newest long-term release on which the build tool runs."""
+    if build.is_maven or not build.folder.has("gradle/wrapper/gradle-wrapper.properties"):
+        return _RELEASES[-1]
+    gradle = _gradle_version(build.folder)
+    return max(release for release, first in _FIRST_GRADLE.items() if gradle >= first)
 
 
 def _port_instructions(build: _Build, module: str) -> tuple[str, str]:

@@ -40,8 +40,17 @@ _DELEGATES = re.compile(
     r"\b(cd|turbo|lerna|nx|docker|docker-compose)\s|--(prefix|filter|workspaces?|cwd)\b|pnpm -r|yarn workspace"
 )
 _NO_SERVER = re.compile(r"\b(electron|expo|react-native|vscode)\b")
-_PREFERRED_MAJORS = (22, 24, 20, 18, 16, 14, 12, 10)
-_CODE_NAMES = {"erbium": 12, "fermium": 14, "gallium": 16, "hydrogen": 18, "iron": 20, "jod": 22, "krypton": 24}
+_PREFERRED_MAJORS = (26, 24, 22, 20, 18, 16, 14, 12, 10)
+_CODE_NAMES = {
+    "erbium": 12,
+    "fermium": 14,
+    "gallium": 16,
+    "hydrogen": 18,
+    "iron": 20,
+    "jod": 22,
+    "krypton": 24,
+    "lithium": 26,
+}
 
 
 @dataclass(frozen=True, slots=True)

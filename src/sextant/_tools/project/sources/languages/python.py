@@ -124,9 +124,11 @@ def _image_version(folder: Folder, project: PythonProject) -> tuple[str, str]:
     file, version = _named_version(folder)
     reason = f"{file} names that version"
     if not version:
-        version, reason = _fitting_version(project)
+        version, reason = _fitting_version(project, sys.version_info.minor)
     if version != _OWN:
         return version, reason
+    if not file:
+        version = _fitting_version(project, _NEWEST_MINOR)[0]
     if name := next((name for name in _WITHOUT_WHEELS if name in project.specifiers()), ""):
         return version, f"{name} is compiled against system libraries"
     return version, "its Procfile needs a shell" * (_command(project)[:2] == ["sh", "-c"])
@@ -144,8 +146,8 @@ def _named_version(folder: Folder) -> tuple[str, str]:
     return next((pair for pair in named if pair[1]), ("", ""))
 
 
-def _fitting_version(project: PythonProject) -> tuple[str, str]:
-    """Return the version nearest to Sextant's own that the project allows and its pinned packages were released for."""
+def _fitting_version(project: PythonProject, preferred: int) -> tuple[str, str]:
+    """Return the version nearest to 3.``preferred`` that the project and its pinned packages allow."""
     newest = _NEWEST_MINOR
     reason = ""
     for name, releases in _FIRST_RELEASES.items():
@@ -162,7 +164,7 @@ def _fitting_version(project: PythonProject) -> tuple[str, str]:
         allowed = SpecifierSet(wanted)
     except InvalidSpecifier as error:
         raise DevError(f"requires-python: {error}") from error
-    nearest = min(newest, sys.version_info.minor)
+    nearest = min(newest, preferred)
     if nearest == sys.version_info.minor and allowed.contains(project.python_version, prereleases=True):
         return _OWN, ""
     for minor in sorted({nearest, *range(_OLDEST_MINOR, _NEWEST_MINOR + 1)}, key=lambda minor: abs(minor - nearest)):
