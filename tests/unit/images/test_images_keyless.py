@@ -14,6 +14,7 @@ from sextant._shared.images.errors import VerificationError
 from sextant._shared.images.oci.documents import to_base64
 from sextant._shared.images.oci.manifest import Descriptor
 from sextant._shared.images.remote.repository import attachment_tag
+from sextant._shared.images.signing import keyless
 from sextant._shared.images.signing.attach import append_layer, attach_bundle
 from sextant._shared.images.signing.dsse import SIGNATURE, Statement, Subject
 from sextant._shared.images.signing.keys import PrivateKey
@@ -226,3 +227,11 @@ async def test_each_fault_refuses(served, sign, fault, reason):
 async def test_cosign_accepts_the_same(served, sign):
     image = await sign(served)
     assert image.digest in await served.run("cosign", "verify", *FLAGS, image)
+
+
+def test_the_public_root_is_the_librarys_and_not_a_cached_one(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    cached = tmp_path / "sigstore-python/tuf/https%3A%2F%2Ftuf-repo-cdn.sigstore.dev/trusted_root.json"
+    cached.parent.mkdir(parents=True)
+    cached.write_text("{}")
+    assert keyless._verifier.__wrapped__("")._trusted_root.get_fulcio_certs()

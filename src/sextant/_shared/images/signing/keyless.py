@@ -3,6 +3,7 @@
 import functools
 import tempfile
 from dataclasses import dataclass
+from importlib import resources
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ from sextant._shared.images.errors import UnavailableError, VerificationError
 from sextant._shared.images.oci.documents import decode
 from sextant._shared.images.signing.lookup import BUNDLE, SignedPayload
 
+_PUBLIC_ROOT = "_store/https%3A%2F%2Ftuf-repo-cdn.sigstore.dev/trusted_root.json"
 _ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
 _PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
 
@@ -122,10 +124,10 @@ def _bundle_of_annotations(evidence: SignedPayload) -> bytes:
 def _verifier(trusted_root: str) -> Any:
     from sigstore import models, verify  # noqa: PLC0415 - optional, and slow to load
 
-    if not trusted_root:
-        return verify.Verifier.production(offline=True)
+    # The library's own offline mode would prefer whichever root it has once copied to the user's cache.
+    content = trusted_root.encode() or resources.files("sigstore").joinpath(_PUBLIC_ROOT).read_bytes()
     with tempfile.NamedTemporaryFile(buffering=0) as file:  # the library reads roots from files only
-        file.write(trusted_root.encode())
+        file.write(content)
         return verify.Verifier(trusted_root=models.TrustedRoot.from_file(file.name))
 
 
