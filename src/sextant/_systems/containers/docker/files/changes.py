@@ -1,7 +1,8 @@
 """Lists what a container has changed in its image. Upstream counterpart: moby's ``pkg/archive/changes.go``.
 
 The container's root is compared with the image's layers, directory by directory. With overlayfs, only what the
-writable layer has is visited. The container's directories are opened within their root, as it may be changing them.
+writable layer has is visited, and all below a renamed directory. The container's directories are opened within their
+root, as it may be changing them.
 """
 
 import asyncio
@@ -23,6 +24,8 @@ type Change = tuple[str, int]
 
 _ENGINE_PATHS = {"/.dockerenv", "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/mtab", "/etc/resolv.conf"}
 """What the engine creates in every container."""
+_REDIRECT_XATTR = "trusted.overlay.redirect"
+"""Kernels with ``redirect_dir`` or ``metacopy`` set it, but never in a user namespace."""
 
 
 async def list_changes(snapshotter: Snapshotter, key: str, rootfs: Path) -> list[Change]:
@@ -62,12 +65,12 @@ def has_files(rootfs: Path, changes: Iterable[Change]) -> bool:
 
 
 def _differences(rootfs: Path, layers: Sequence[Path], upper: Path | None) -> Iterator[Change]:
-    pending = [("", layers)]
+    pending = [("", layers, False)]
     while pending:
-        directory, lowers = pending.pop()
+        directory, lowers, is_moved = pending.pop()
         before = _merged_entries(lowers)
         after = _entries(rootfs, directory)
-        written = _entries(upper, directory) if upper else after
+        written = _entries(upper, directory) if upper and not is_moved else after
         for name in before.keys() - after.keys():
             yield f"{directory}/{name}", DELETED
         for name, status in after.items():
@@ -80,7 +83,14 @@ def _differences(rootfs: Path, layers: Sequence[Path], upper: Path | None) -> It
             elif (upper and name in written and not is_directory) or _differs(before[name][0].lstat(), status):
                 yield path, MODIFIED
             if is_directory and (name in written or name not in before):
-                pending.append((path, before.get(name, [])))
+                is_moved_here = upper is not None and (is_moved or _is_redirected(upper, path))
+                pending.append((path, before.get(name, []), is_moved_here))
+
+
+def _is_redirected(upper: Path, directory: str) -> bool:
+    """Whether overlayfs has renamed a directory of the image to this path, and left its files where they were."""
+    with _opened(upper, directory) as descriptor:
+        return descriptor is not None and _REDIRECT_XATTR in os.listxattr(descriptor)
 
 
 def _merged_entries(directories: Sequence[Path]) -> dict[str, list[Path]]:
@@ -99,20 +109,29 @@ def _merged_entries(directories: Sequence[Path]) -> dict[str, list[Path]]:
 def _entries(root: Path, directory: str) -> dict[str, os.stat_result]:
     """List a directory below ``root``. What is missing, or vanishes meanwhile, is left out."""
     entries = {}
-    with contextlib.ExitStack() as stack:
-        root_descriptor = os.open(root, os.O_RDONLY | os.O_DIRECTORY)
-        stack.callback(os.close, root_descriptor)
-        try:
-            descriptor = open_directory(root_descriptor, directory)
-        except OSError as error:
-            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
-                raise
+    with _opened(root, directory) as descriptor:
+        if descriptor is None:
             return {}
-        stack.callback(os.close, descriptor)
         for name in os.listdir(descriptor):  # noqa: PTH208 - of a descriptor
             with contextlib.suppress(FileNotFoundError):
                 entries[name] = os.lstat(name, dir_fd=descriptor)
     return entries
+
+
+@contextlib.contextmanager
+def _opened(root: Path, directory: str) -> Iterator[int | None]:
+    """Yield the descriptor of a directory below ``root``, or None if there is no such directory."""
+    with contextlib.ExitStack() as stack:
+        root_descriptor = os.open(root, os.O_RDONLY | os.O_DIRECTORY)
+        stack.callback(os.close, root_descriptor)
+        descriptor = None
+        try:
+            descriptor = open_directory(root_descriptor, directory)
+            stack.callback(os.close, descriptor)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+                raise
+        yield descriptor
 
 
 def _differs(old: os.stat_result, new: os.stat_result) -> bool:
