@@ -56,11 +56,11 @@ def launch() -> None:
     pace_collector()
     _open_closed_streams()
     _try_completion()
-    if sys.platform == "win32":
+    if sys.platform == "win32" or sys.stdout.encoding != "utf-8":
         from sextant._shared.foundation.platform.text import use_utf8_streams
 
         use_utf8_streams()
-    elif "SEXTANT_CONFINE_AS" not in os.environ:  # ``main`` confines a process
+    if sys.platform != "win32" and "SEXTANT_CONFINE_AS" not in os.environ:  # ``main`` confines a process
         if sys.platform == "linux":
             _try_fork_server()
         _try_tools()

@@ -83,14 +83,23 @@ def _documents(text: str | bytes, builder: _Builder, checkpoint: Callable[[], No
             builder.feed(event)
             if checkpoint is not None:
                 checkpoint()
-    except yaml.MarkedYAMLError as exc:
-        mark = exc.problem_mark or exc.context_mark
-        raise YAMLError(exc.problem or exc.context or "malformed text", mark.line + 1 if mark else 0) from exc
     except RecursionError:
         raise YAMLError("exceeded max depth in an alias") from None
     except (yaml.YAMLError, UnicodeDecodeError) as exc:
-        raise YAMLError(" ".join(str(exc).split())) from exc
+        raise located_error(text, exc) from exc
     return builder.documents
+
+
+def located_error(text: str | bytes, failure: Exception) -> YAMLError:
+    """Return the error to show for a ``failure`` of the YAML library's parser on ``text``, with its line."""
+    if isinstance(failure, yaml.MarkedYAMLError):
+        mark = failure.problem_mark or failure.context_mark
+        return YAMLError(failure.problem or failure.context or "malformed text", mark.line + 1 if mark else 0)
+    if isinstance(failure, yaml.reader.ReaderError):
+        data = text.encode() if isinstance(text, str) else text
+        remedy = ": save the file as UTF-8" if "UTF-8" in failure.reason else ""
+        return YAMLError(failure.reason + remedy, data.count(b"\n", 0, failure.position) + 1)
+    return YAMLError(" ".join(str(failure).split()))
 
 
 class _Merge:

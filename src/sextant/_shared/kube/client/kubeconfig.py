@@ -7,7 +7,6 @@ Upstream counterpart: client-go ``tools/clientcmd``.
 """
 
 import base64
-import binascii
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -107,6 +106,14 @@ class ClientConfig:
         return tuple(found)
 
 
+class _EncodingError(KubeconfigError):
+    """A field of ``entry``, which is a cluster or a user, is not base64."""
+
+    def __init__(self, entry: JSONObject, message: str) -> None:
+        super().__init__(message)
+        self.entry = entry
+
+
 @dataclass(slots=True)
 class Kubeconfig:
     """A merged configuration: named clusters, users and contexts."""
@@ -119,6 +126,8 @@ class Kubeconfig:
     extensions: list[JSONObject] = field(default_factory=list)
     file: Path | None = field(default=None, compare=False, repr=False, kw_only=True)
     """The path of the kubeconfig file, if it was loaded from a single file."""
+    cluster_files: dict[str, Path] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    """The file that defines each cluster."""
     user_files: dict[str, Path] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
     """The file that defines each user."""
 
@@ -138,6 +147,7 @@ class Kubeconfig:
 
     def merge(self, other: Kubeconfig) -> None:
         """Merge in the entries of ``other`` that are not defined here."""
+        self.cluster_files |= {name: file for name, file in other.cluster_files.items() if name not in self.clusters}
         self.user_files |= {name: file for name, file in other.user_files.items() if name not in self.users}
         for section in _SECTIONS:
             mine: dict[str, JSONObject] = getattr(self, section)
@@ -184,7 +194,12 @@ class Kubeconfig:
         identity = _named(self.users, "user", user_name) if user_name else {}
         file = self.user_files.get(user_name) if allow_exec else None
         oidc_user = OIDCUser.of(file, user_name, identity.get("auth-provider")) if file else None
-        resolved = _resolve(found, identity, entry.get("namespace") or "default", oidc_user)
+        try:
+            resolved = _resolve(found, identity, entry.get("namespace") or "default", oidc_user)
+        except _EncodingError as error:
+            source = self.cluster_files.get(cluster_name) if error.entry is found else self.user_files.get(user_name)
+            place = f'error loading config file "{source}": ' if source else ""
+            raise KubeconfigError(f"{place}{error}") from error
         if identity.get("exec") is not None:
             resolved = replace(resolved, exec_plugin=_exec_plugin(found, identity, is_allowed=allow_exec))
         return replace(resolved, source=(self.file, cluster_name, user_name)) if self.file else resolved
@@ -244,6 +259,7 @@ def load_file(path: Path) -> Kubeconfig:
             raise KubeconfigError(f'error loading config file "{path}": {section}: want a list of "name" and "{entry}"')
     config = Kubeconfig.from_document(document, path.absolute().parent)
     config.file = path.absolute() if path.is_file() else None
+    config.cluster_files = dict.fromkeys(config.clusters, config.file) if config.file else {}
     config.user_files = dict.fromkeys(config.users, config.file) if config.file else {}
     return config
 
@@ -391,8 +407,8 @@ def _bytes(entry: JSONObject, key: str) -> bytes | None:
     if inline:
         try:
             return base64.b64decode("".join(inline.splitlines()), validate=True)
-        except binascii.Error as exc:
-            raise KubeconfigError(f"{key}-data is not base64: {exc}") from exc
+        except ValueError as exc:
+            raise _EncodingError(entry, f"{key}-data is not base64: {exc}") from exc
     name = entry.get(key)
     if not name:
         return None

@@ -12,6 +12,7 @@ import yaml
 
 from sextant._shared.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
 from sextant._shared.foundation.deferred import DeferredModule
+from sextant._shared.foundation.formats.yamlio import located_error
 from sextant._shared.foundation.formats.yamlscalars import resolve_scalar
 from sextant._shared.promlib.config.fields import (
     HIDDEN,
@@ -209,12 +210,8 @@ def load[S: Settings](text: str | bytes, kind: type[S], kinds: Kinds | None = No
     try:
         documents = yaml.compose_all(text, Loader=yaml.CSafeLoader)
         node, second = next(documents, None), next(documents, None)
-    except yaml.MarkedYAMLError as exc:
-        mark = exc.problem_mark or exc.context_mark
-        line = mark.line + 1 if mark else 0
-        raise SettingsError(f"yaml: line {line}: {exc.problem or exc.context or 'malformed text'}") from exc
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as exc:
-        raise SettingsError(f"yaml: {' '.join(str(exc).split())}") from exc
+        raise SettingsError(str(located_error(text, exc))) from exc
     if second is not None and not _is_null(second):
         logger = logging.getLogger("sextant.scrape.settings.decode")
         logger.warning("line %d: only the first YAML document is read", _line(second))

@@ -93,9 +93,11 @@ def _base_config(merged: Kubeconfig, connection: Connection, *, allow_exec: bool
     from sextant._cluster.invocation import to_type
 
     start = to_type("up") if is_linux() else "sextant test -- COMMAND"
+    causes = [
+        f"{path} {'names no cluster' if path.exists() else 'is not there'}" for path in kubeconfig_paths(connection)
+    ]
     raise KubeconfigError(
-        f"no kubeconfig: {', '.join(map(str, kubeconfig_paths(connection)))} is not there; "
-        f"start a cluster with '{start}' or name one with --kubeconfig"
+        f"no kubeconfig: {', '.join(causes)}; start a cluster with '{start}' or name one with --kubeconfig"
     )
 
 
