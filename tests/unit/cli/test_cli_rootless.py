@@ -19,9 +19,21 @@ from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 def tables(tmp_path, monkeypatch):
     """Other users' ranges in /etc/subuid and /etc/subgid."""
     monkeypatch.setattr(support, "TABLES", tmp_path)
+    find_program = support.find_program
+    monkeypatch.setattr(support, "find_program", lambda name: "" if name == "getsubids" else find_program(name))
     (tmp_path / "subuid").write_text("a:100000:65536\nb:165536:65536\n")
     (tmp_path / "subgid").write_text("a:100000:65536\n\n")
     return tmp_path
+
+
+def test_ids_may_come_from_the_name_service_and_a_comment_is_no_range(tables, monkeypatch):
+    (tables / "subuid").write_text(f"# name:first:size\n#{support.user_name()}:1:9\n")
+    (tables / "getsubids").write_text(
+        '#!/bin/sh\n[ "$1" = -g ] && echo "0: a 300000 70000" || echo "0: a 200000 65536"\n'
+    )
+    (tables / "getsubids").chmod(0o755)
+    monkeypatch.setattr(support, "find_program", lambda name: str(tables / name))
+    assert [support.id_range(kind) for kind in ("subuid", "subgid")] == [(200000, 65536), (300000, 70000)]
 
 
 def test_missing_ids_come_with_the_command_that_gives_free_ones(tables):

@@ -8,6 +8,7 @@ import click
 import pytest
 
 from sextant._cluster.supervision import apt, preflight
+from tests.support.elf import program_with
 
 STEPS = ["-q", "--download-only", "runc"]
 """The last words of the commands that update, download and install."""
@@ -99,7 +100,7 @@ def test_a_step_is_stopped_only_for_a_lack_of_progress(tmp_path, monkeypatch, is
 
 @pytest.mark.parametrize("loader", [b"", b"/lib64/ld-linux-x86-64.so.2"])
 def test_a_dynamic_busybox_is_reported_and_not_replaced(tmp_path, monkeypatch, capsys, loader):
-    (busybox := tmp_path / "busybox").write_bytes(b"\x7fELF" + loader)
+    (busybox := tmp_path / "busybox").write_bytes(program_with(loader))
     monkeypatch.setattr(preflight, "find_program", lambda _name: str(busybox))
     monkeypatch.setattr(apt, "install", pytest.fail)
     preflight.install_programs()

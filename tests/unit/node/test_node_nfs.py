@@ -66,7 +66,7 @@ async def test_an_export_is_mounted_until_its_pod_is_removed(machine, volume, ar
 @pytest.mark.parametrize(
     ("function", "result", "cause"),
     [
-        ("find_program", "", "nfs-common"),
+        ("find_program", "", "mount.nfs is not installed"),
         ("is_in_user_namespace", True, "runs as root"),
         ("mounts_below", [], "has not mounted"),
     ],

@@ -157,6 +157,7 @@ def test_a_program_reaches_no_file_socket_or_variable_of_the_user(user, tmp_path
 def test_without_a_namespace_nothing_is_run(tmp_path):
     done = run_as("restricted", tmp_path, ["given"])
     assert "UnavailableError: gator only runs in a sandbox" in done.stderr
+    assert "'containers: true'" in done.stderr
     assert not done.stdout
 
 

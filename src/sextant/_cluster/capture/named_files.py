@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from sextant._shared.foundation.formats import yamlio
+from sextant._shared.wire.trust import SYSTEM_BUNDLES
 
 _SUFFIXES = (".yaml", ".yml", ".json", ".toml")
 _LARGEST_BYTES = 1 << 20
@@ -26,9 +27,7 @@ _OF_THE_SYSTEM = (
     "/bin",
     "/sbin",
     "/etc/resolv.conf",
-    "/etc/ssl/cert.pem",
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
+    *SYSTEM_BUNDLES,
 )
 _SEPARATORS = re.compile(r"://|[:=&}]")
 """What surrounds the path in ``${file:key.txt}``, ``plugin.py:Class`` and ``etcd://host?ca=ca.pem&key=key.pem``."""

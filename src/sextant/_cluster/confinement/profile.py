@@ -21,6 +21,7 @@ from sextant._shared.foundation import config
 from sextant._shared.foundation.files import presence
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.wire.lent_ports import LENDABLE_PORTS, borrower_socket, lender_socket
+from sextant._shared.wire.trust import SYSTEM_BUNDLES
 
 OVERRIDES_FILE = "confinement.yaml"
 _PROGRAMS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/nix/store", "/etc/alternatives")
@@ -29,6 +30,7 @@ _ETC = (
     *("resolv.conf", "hosts", "host.conf", "nsswitch.conf", "gai.conf", "protocols", "services", "passwd", "group"),
     *("ld.so.cache", "localtime", "os-release", "machine-id", "mime.types", "ssl/certs", "ssl/openssl.cnf"),
     *("pki/tls/certs", "pki/ca-trust", "ca-certificates", "crypto-policies"),
+    *(bundle.removeprefix("/etc/") for bundle in SYSTEM_BUNDLES),
 )
 _REPLACED = (Path("/etc/resolv.conf"), Path("/etc/hosts"))
 _PATH_VARIABLES = ("SEXTANT_ENVOY", "LD_LIBRARY_PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")

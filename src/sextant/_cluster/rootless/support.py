@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pwd
+import re
 import shlex
 import stat
 import sys
@@ -79,11 +80,19 @@ def user_name() -> str:
 def id_range(kind: str) -> tuple[int, int]:
     """Return the first id and size of the user's largest subordinate id range, or (0, 0) if there is none.
 
-    ``kind`` is ``subuid`` or ``subgid``, the file in /etc to read.
+    ``kind`` is ``subuid`` or ``subgid``, the file in /etc to read. Without a range there, the name service is asked.
     """
     names = {user_name(), str(os.getuid())}
     own = [(first, size) for owner, first, size in _ranges(kind) if owner in names]
-    return max(own, key=lambda found: found[1], default=(0, 0))
+    return max(own or _ranges_of_name_service(kind), key=lambda found: found[1], default=(0, 0))
+
+
+def _ranges_of_name_service(kind: str) -> list[tuple[int, int]]:
+    """Return the user's ranges from the ``subid`` source of nsswitch.conf, such as FreeIPA."""
+    if not (program := find_program("getsubids")):
+        return []
+    listing = run_blocking(program, *(["-g"] if kind == "subgid" else []), user_name()).stdout
+    return [(int(first), int(size)) for first, size in re.findall(r" ([0-9]+) ([0-9]+)$", listing, re.MULTILINE)]
 
 
 def taken_folder(path: Path) -> Path | None:
@@ -108,8 +117,9 @@ def id_maps(*, first_inside: int = 1) -> list[str]:
 
 def _ranges(kind: str) -> list[tuple[str, int, int]]:
     table = TABLES / kind
-    rows = [line.strip().split(":") for line in table.read_text().splitlines()] if table.exists() else []
-    return [(row[0], int(row[1]), int(row[2])) for row in rows if len(row) == 3]
+    text = os.fsdecode(table.read_bytes()) if table.exists() else ""
+    rows = re.findall(r"^\s*([^#:\n]+):([0-9]+):([0-9]+)\s*$", text, re.MULTILINE)
+    return [(owner, int(first), int(size)) for owner, first, size in rows]
 
 
 def can_make_namespaces() -> bool:

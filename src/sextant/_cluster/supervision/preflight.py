@@ -1,7 +1,6 @@
 """Preflight checks before a cluster starts: programs, ports and disk space. Failures suggest a fix."""
 
 import os
-import re
 import shutil
 from pathlib import Path
 from pkgutil import resolve_name
@@ -20,6 +19,7 @@ from sextant._cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, ch
 from sextant._shared.foundation import extras
 from sextant._shared.foundation.consent import require_consent
 from sextant._shared.foundation.files import presence
+from sextant._shared.foundation.linux.elf import is_static_program
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.foundation.reporting import CommandError, report_progress
@@ -32,7 +32,6 @@ BUILD_PROGRAMS = {"buildah": "buildah", "slirp4netns": "slirp4netns"}
 """The Dockerfile builder and the network of its steps, with their packages."""
 _COMPANIONS = {"buildah": "?exact-name(netavark)"}
 """What a package only recommends but cannot work without, as an apt pattern, which may match nothing."""
-_DYNAMIC_LOADER = re.compile(rb"/ld[-.\w]*\.so")
 LEAST_FREE_BYTES = 64 << 20
 _API_FILES = {
     "admission.yaml": "admission.config:read_admission_settings",
@@ -40,15 +39,6 @@ _API_FILES = {
     "authentication.yaml": "authn.config:read_authentication_config",
     "encryption.yaml": "persistence.ciphers:read_encryption_config",
 }
-
-
-def is_static_program(path: Path) -> bool:
-    """Whether ``path`` is an ELF program that needs no dynamic loader."""
-    if not path.is_file():
-        return False
-    with path.open("rb") as file:
-        header = file.read(4096)
-    return header.startswith(b"\x7fELF") and not _DYNAMIC_LOADER.search(header)
 
 
 def install_programs(

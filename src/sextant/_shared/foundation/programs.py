@@ -90,11 +90,14 @@ async def started_program(
 
 
 def _located(program: str, env: Mapping[str, str] | None) -> str:
-    """Look a program up on the PATH. uvloop would start a process for each folder, and block the loop meanwhile."""
+    """Look a program up on the PATH, and then in the directories of system binaries.
+
+    uvloop would start a process for each folder, and block the loop meanwhile.
+    """
     path = (os.environ if env is None else env).get("PATH", "")
     if Path(program).name != program or not all(Path(folder).is_absolute() for folder in path.split(os.pathsep)):
         return program  # a relative path starts at the child's working directory
-    return which(program, path=path) or program
+    return which(program, path=os.pathsep.join([path, *_SYSTEM_DIRECTORIES])) or program
 
 
 def _name_file(error: OSError, program: str, directory: str | Path | None) -> None:

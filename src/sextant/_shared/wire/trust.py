@@ -30,7 +30,7 @@ BUNDLE_VARIABLES = (
     *("PIP_CERT", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"),
 )
 """The variables by which common tools are told a CA bundle."""
-_BUNDLES = (
+SYSTEM_BUNDLES = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora
     "/etc/ssl/ca-bundle.pem",  # openSUSE
@@ -83,10 +83,14 @@ def system_roots(environment: Mapping[str, str]) -> list[bytes]:
             for certificate, encoding, uses in ssl.enum_certificates("ROOT")
             if encoding == "x509_asn" and (uses is True or ssl.Purpose.SERVER_AUTH.oid in (uses or ()))
         ]
-    bundles = (*_BUNDLES, ssl.get_default_verify_paths().openssl_cafile)  # conda's Python brings its own
-    bundle = environment.get(FILE_VARIABLE) or next(filter(os.path.isfile, bundles), "")
     directories = environment.get(DIRECTORIES_VARIABLE) or _DIRECTORIES
-    return certificates_in(bundle, *directories.split(":"))
+    return certificates_in(system_bundle(environment), *directories.split(":"))
+
+
+def system_bundle(environment: Mapping[str, str]) -> str:
+    """Return the path that ``SSL_CERT_FILE`` names, else that of the distribution's bundle, else ""."""
+    bundles = (*SYSTEM_BUNDLES, ssl.get_default_verify_paths().openssl_cafile)  # conda's Python brings its own
+    return environment.get(FILE_VARIABLE) or next(filter(os.path.isfile, bundles), "")
 
 
 def names_roots(environment: Mapping[str, str]) -> bool:

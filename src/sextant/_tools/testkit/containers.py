@@ -23,6 +23,7 @@ from sextant._shared.cri.logs.files import rotated_files
 from sextant._shared.foundation.children.processes import temporary_directory
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.files.atomic import write_atomic
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.foundation.reporting import CommandError, report_warning
 from sextant._shared.foundation.secrets import mask_secrets
@@ -65,7 +66,7 @@ async def container_session(options: SessionOptions, report: Path | None) -> Asy
     require_prerequisites()
     warn_if_isolated()
     async with AsyncExitStack() as stack:
-        directory = stack.enter_context(temporary_directory())
+        directory = stack.enter_context(temporary_directory(parent=parent_for_large_files()))
         layout = _prepare(directory, is_audited=report is not None)
         kubeconfig = directory / "kubeconfig"
         environment = command_environment(directory, kubeconfig)

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from sextant._cluster.supervision.preflight import is_static_program
 from sextant._shared.foundation.concurrency.waiting import Patience
+from sextant._shared.foundation.linux.elf import is_static_program
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.foundation.reporting import CommandError

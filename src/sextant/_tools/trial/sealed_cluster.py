@@ -21,6 +21,7 @@ from sextant._cluster.sealed.mark import image_socket, init_pid_file, mark_seale
 from sextant._cluster.settings import ClusterSettings
 from sextant._cluster.snapshots.catalog import eviction_floor
 from sextant._shared.foundation.children.processes import started, temporary_directory
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.programs import output_of
 from sextant._shared.kube.client.endpoint import connect
@@ -105,8 +106,7 @@ async def sealed_cluster(real: Layout | None, kubernetes_version: str) -> AsyncI
     """Run a sealed cluster for the block. ``real`` is this machine's own cluster, whose images it may use."""
     require_prerequisites()
     async with AsyncExitStack() as stack:
-        parent = Path(os.environ.get("TMPDIR") or "/var/tmp")  # noqa: S108 - /tmp is often in memory
-        directory = stack.enter_context(temporary_directory("sextant-trial-", parent))
+        directory = stack.enter_context(temporary_directory("sextant-trial-", parent_for_large_files()))
         layout = Layout(directory.resolve() / "cluster").create()
         mark_sealed(layout)
         floor = max(_LEAST_FREE_BYTES, eviction_floor(real, directory) if real else 0)

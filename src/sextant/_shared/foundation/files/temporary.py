@@ -1,14 +1,27 @@
-"""Temporary directories for work that mounts something, or runs other people's code."""
+"""Temporary directories for work that is large, mounts something, or runs other people's code."""
 
 import errno
+import os
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from sextant._shared.foundation.files.mountinfo import mount_of
 from sextant._shared.foundation.files.trees import remove_tree
 from sextant._shared.foundation.platform.files import restrict_to_owner
+
+_ON_DISK = Path("/var/tmp")  # noqa: S108 - only the parent of private files
+
+
+def parent_for_large_files() -> Path:
+    """Return where temporary files of any size belong: in $TMPDIR or /tmp, or in /var/tmp if /tmp is in memory."""
+    usual = Path(tempfile.gettempdir())
+    if sys.platform != "linux" or os.environ.get("TMPDIR") or not os.access(_ON_DISK, os.W_OK):
+        return usual
+    mount = mount_of(usual)
+    return _ON_DISK if mount and mount.file_system == "tmpfs" else usual
 
 
 @contextmanager

@@ -22,7 +22,7 @@ _APT = _Manager(
 _DNF = _Manager(
     "dnf install {}",
     ("dnf install -y --setopt=obsoletes=0 {}",),
-    {"iproute2": "iproute", "uidmap": "shadow-utils", "busybox-static": "busybox"},
+    {"iproute2": "iproute", "uidmap": "shadow-utils", "busybox-static": "busybox", "nfs-common": "nfs-utils"},
 )
 _MANAGERS = {
     "debian": _APT,
@@ -30,12 +30,14 @@ _MANAGERS = {
     "fedora": _DNF,
     "rhel": _DNF,
     "suse": _Manager(
-        "zypper install {}", ("zypper --non-interactive install --no-force-resolution {}",), {"uidmap": "shadow"}
+        "zypper install {}",
+        ("zypper --non-interactive install --no-force-resolution {}",),
+        {"uidmap": "shadow", "nfs-common": "nfs-client"},
     ),
     "arch": _Manager(
         "pacman -S {}",
         ("pacman -S --needed --noconfirm {}",),
-        {"uidmap": "shadow", "busybox-static": "busybox"},
+        {"uidmap": "shadow", "busybox-static": "busybox", "nfs-common": "nfs-utils", "kubernetes-client": "kubectl"},
     ),
 }
 

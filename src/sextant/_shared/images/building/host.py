@@ -2,8 +2,6 @@
 
 import os
 import platform
-import re
-import shutil
 import sys
 import sysconfig
 import zoneinfo
@@ -11,6 +9,9 @@ from functools import partial
 from pathlib import Path
 
 from sextant._shared.foundation.children.blocking import run_blocking
+from sextant._shared.foundation.linux.elf import is_elf, loader_of, parse_ldd
+from sextant._shared.foundation.platform.processes import which
+from sextant._shared.foundation.programs import search_path
 from sextant._shared.images.building.layers import Entry, Tree, tree_of, with_parents
 from sextant._shared.images.building.python import bytecode_of, installed_tree
 from sextant._shared.images.building.recipe import FromHost
@@ -32,7 +33,6 @@ _NOT_OF_STDLIB = (
     "config-*",
     "sitecustomize.py",
 )
-_NEEDED = re.compile(r"^\t(?:(\S+) => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
 _SKELETON = {
     "/bin": Entry(link="usr/bin"),
     "/etc/group": Entry(b"root:x:0:\nnogroup:x:65534:\n", 0o644),
@@ -51,10 +51,7 @@ def host_layer(wanted: FromHost, launcher: Launcher = UNCONFINED, work: Path = P
     own = Tree()
     tree, env = dict(_SKELETON), {"LD_LIBRARY_PATH": _LIBRARIES}
     for name in wanted.programs:
-        found = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/lib/git-core:/usr/libexec/git-core")
-        if found is None:
-            raise InvalidArgumentError(f"host.programs: {name!r} is not installed on this machine")
-        program = Path(found).absolute()
+        program = _find(name)
         if program.name == "busybox":
             listing = (launcher if "/" in name else UNCONFINED).command([str(program), "--list"], work)
             tree = {f"/usr/bin/{applet}": Entry(link="busybox") for applet in _output(*listing).split()} | tree
@@ -69,9 +66,22 @@ def host_layer(wanted: FromHost, launcher: Launcher = UNCONFINED, work: Path = P
         tree |= installed_tree(wanted.python, _PYTHON) | _time_zones()
         tree |= bytecode_of(tree)
         env["PYTHON_VERSION"] = platform.python_version()
-        if bundle := ca_bundle():
-            tree[CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), CA_BUNDLE
+    has_git = "git" in wanted.programs
+    if (has_git or wanted.python is not None) and (bundle := ca_bundle()):
+        tree[CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), CA_BUNDLE
+        if has_git:  # it would look only where its distribution keeps the bundle
+            env["GIT_SSL_CAINFO"] = CA_BUNDLE
     return with_parents(tree | shared_libraries(tree) | own | shared_libraries(own, launcher, work)), env
+
+
+def _find(name: str) -> Path:
+    """Return the path of a program of this machine. Git says where its own helpers are."""
+    found = which(name, path=search_path())
+    if found is None and name.startswith("git-") and (git := which("git")):
+        found = which(name, path=_output(git, "--exec-path").strip())
+    if found is None:
+        raise InvalidArgumentError(f"host.programs: {name!r} is not installed on this machine")
+    return Path(found).absolute()
 
 
 def _time_zones() -> Tree:
@@ -82,7 +92,7 @@ def _time_zones() -> Tree:
 
 def _portable_ldd() -> Entry:
     """Return an ``ldd`` for any ``sh``, so that images can be built inside the image. glibc's own needs bash."""
-    loader = next(path for name, path in _NEEDED.findall(_output("ldd", sys.executable, "/bin/sh")) if not name)
+    loader = loader_of(Path(sys.executable)) or loader_of(Path("/bin/sh"))
     return Entry(f'#!/bin/sh\nfor file; do LD_TRACE_LOADED_OBJECTS=1 {loader} "$file"; done\n'.encode())
 
 
@@ -94,22 +104,17 @@ def ca_bundle() -> Path | None:
 def shared_libraries(tree: Tree, launcher: Launcher = UNCONFINED, work: Path = Path()) -> Tree:
     """Return this machine's libraries that the tree's binaries need. ``ldd`` can run the code of those in ``work``."""
     files = [(entry.content, entry.mode) for entry in tree.values() if isinstance(entry.content, Path)]
-    binaries = {file.resolve() for file, mode in files if (mode & 0o100 or ".so" in file.name) and _is_elf(file)}
+    binaries = {file.resolve() for file, mode in files if (mode & 0o100 or ".so" in file.name) and is_elf(file)}
     # ldd fails for static programs, and still tells of the others
-    needed = set(_NEEDED.findall(_output(*launcher.command(["ldd", *map(str, binaries)], work)))) if binaries else set()
+    needed = parse_ldd(_output(*launcher.command(["ldd", *map(str, binaries)], work))) if binaries else []
     for _, path in needed:
         launcher.check_library(Path(path), work)
     opener = partial(launcher.open_library, work=work)
     return {
-        os.path.join(_LIBRARIES, name or path): Entry(Path(path), opener=opener)  # noqa: PTH118 - the loader keeps its absolute path
-        for name, path in sorted(needed)
+        os.path.join(_LIBRARIES, name): Entry(Path(path), opener=opener)  # noqa: PTH118 - the loader keeps its absolute path
+        for name, path in needed
         if Path(path).resolve() not in binaries
     }
-
-
-def _is_elf(file: Path) -> bool:
-    with file.open("rb") as start:
-        return start.read(4) == b"\x7fELF"
 
 
 def _output(*command: str) -> str:

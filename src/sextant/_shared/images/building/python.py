@@ -76,7 +76,7 @@ def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[s
 
 def pip_command() -> list[str]:
     """Return a pip that installs for this interpreter; the environments of uv and pipx have none of their own."""
-    bundled = sorted(Path(sysconfig.get_path("stdlib"), "ensurepip/_bundled").glob("pip-*.whl"))
+    bundled = _bundled_pips()
     if importlib.util.find_spec("pip"):
         pip = [sys.executable, "-P", "-m", "pip"]
     elif bundled:
@@ -88,6 +88,14 @@ def pip_command() -> list[str]:
         remedy = f"run 'uv pip install --python {sys.executable} pip'"
         raise UnavailableError(f"Python packages are installed by pip, and there is none: {remedy}")
     return [*pip, "--disable-pip-version-check"]
+
+
+def _bundled_pips() -> list[Path]:
+    """Return the wheels that ``ensurepip`` would install, the newest last. A distribution keeps them elsewhere."""
+    wheels = list(Path(sysconfig.get_path("stdlib"), "ensurepip/_bundled").glob("pip-*.whl"))
+    if not wheels and (folder := sysconfig.get_config_var("WHEEL_PKG_DIR")):
+        wheels = list(Path(folder).glob("pip-*.whl"))
+    return sorted(wheels)
 
 
 def _pip(arguments: list[str], launcher: Launcher, work: Path, built: list[Path], env: dict[str, str]) -> None:

@@ -64,7 +64,7 @@ class RuntimeConfig:
     default_handler: str = "runc"
     handlers: Mapping[str, HandlerConfig] = field(default_factory=dict)
     cni_conf_dir: Path | None = None
-    cni_bin_dirs: tuple[Path, ...] = (Path("/opt/cni/bin"), Path("/usr/lib/cni"))
+    cni_bin_dirs: tuple[Path, ...] = (Path("/opt/cni/bin"), Path("/usr/lib/cni"), Path("/usr/libexec/cni"))
     cdi_dirs: tuple[Path, ...] = (Path("/etc/cdi"), Path("/var/run/cdi"))
     with_apparmor: bool = True
     plugins: Mapping[str, JSONObject] = field(default_factory=dict)

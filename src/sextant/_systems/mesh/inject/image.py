@@ -3,8 +3,6 @@
 import asyncio
 import io
 import os
-import re
-import ssl
 import tarfile
 from collections.abc import AsyncIterator, Mapping
 from email.utils import formatdate
@@ -20,11 +18,13 @@ from sextant._shared.foundation.children.blocking import run_blocking
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.extras import how_to_install
 from sextant._shared.foundation.fingerprints import files_fingerprint
+from sextant._shared.foundation.linux.elf import parse_ldd
 from sextant._shared.foundation.programs import find_program
 from sextant._shared.images.oci.manifest import OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
 from sextant._shared.images.oci.platform import host_platform
 from sextant._shared.wire.http.messages import Request, Response
 from sextant._shared.wire.http.pages import not_found
+from sextant._shared.wire.trust import system_bundle
 from sextant._systems.mesh.generate.tls import SYSTEM_ROOTS
 
 REPOSITORY: Final = "sextant/proxy"
@@ -53,7 +53,11 @@ def find_envoy() -> Path:
 def with_libraries(programs: Mapping[str, Path]) -> dict[str, Path]:
     """Map image paths to local files for the given executables and the shared libraries that they load."""
     listing = run_blocking(find_program("ldd") or "ldd", *programs.values())
-    return {**programs, **{os.path.normpath(name): Path(name) for name in re.findall(r"(/\S+) \(0x", listing.stdout)}}
+    files = dict(programs)
+    for name, path in parse_ldd(listing.stdout):
+        place = name if name.startswith("/") else path  # a program finds its loader only by that name
+        files[os.path.normpath(place)] = Path(path)
+    return files
 
 
 def proxy_tag() -> str:
@@ -67,8 +71,8 @@ def proxy_tag() -> str:
 def _proxy_files() -> dict[str, Path]:
     programs = {"envoy": str(find_envoy()), "nft": find_program("nft")}
     files = with_libraries({f"/usr/local/bin/{name}": Path(path) for name, path in programs.items() if path})
-    extras = {SYSTEM_ROOTS: ssl.get_default_verify_paths().cafile or SYSTEM_ROOTS, "/etc/protocols": "/etc/protocols"}
-    return files | {name: Path(path) for name, path in extras.items() if Path(path).exists()}
+    extras = {SYSTEM_ROOTS: system_bundle(os.environ), "/etc/protocols": "/etc/protocols"}
+    return files | {name: Path(path) for name, path in extras.items() if Path(path).is_file()}
 
 
 def write_proxy_layer(target: IO[bytes]) -> None:

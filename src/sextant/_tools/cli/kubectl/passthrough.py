@@ -6,6 +6,7 @@ from typing import Any, NoReturn
 
 import click
 
+from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.platform.processes import replace_process, which
 from sextant._tools.cli.kubectl.session import kubeconfig_paths
 from sextant._tools.cli.options import Connection
@@ -25,7 +26,7 @@ def run_kubectl(options: Mapping[str, Any], arguments: Sequence[str]) -> NoRetur
     if program is None:
         raise click.ClickException(
             f"'{arguments[0]}' needs kubectl, which is not on the PATH: see https://kubernetes.io/docs/tasks/tools/, "
-            "or install Debian's package kubernetes-client"
+            f"or {install_hint('kubernetes-client')}"
         )
     flags = [f"{flag}={options[name]}" for name, flag in _FLAGS.items() if options.get(name)]
     flags += [f"--as-group={group}" for group in options.get("groups") or ()]

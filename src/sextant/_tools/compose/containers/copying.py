@@ -7,6 +7,7 @@ import tempfile
 
 import orjson
 
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._tools.compose.archives import last_name, pack, place_in_container, unpack
 from sextant._tools.compose.engine.client import NOT_FOUND, Engine, ignoring
@@ -26,7 +27,7 @@ def copy_in(engine: Engine, container: Container, copy: Copy) -> None:
         return
     is_folder = bool(_stat(engine, route, destination).get("mode", 0) & _IS_FOLDER)
     folder, name = place_in_container(source, destination, is_folder=is_folder)
-    with tempfile.TemporaryFile() as archive:
+    with tempfile.TemporaryFile(dir=parent_for_large_files()) as archive:
         pack(copy, name, archive)
         engine.put(route, {"path": folder, "noOverwriteDirNonDir": True}, archive)
 
@@ -42,7 +43,7 @@ def copy_out(engine: Engine, container: Container, copy: Copy) -> None:
         if destination == "-":
             sys.stdout.buffer.writelines(reply.pieces())
             return
-        with tempfile.TemporaryFile() as archive:
+        with tempfile.TemporaryFile(dir=parent_for_large_files()) as archive:
             archive.writelines(reply.pieces())
             archive.seek(0)
             unpack(archive, last_name(source), destination)

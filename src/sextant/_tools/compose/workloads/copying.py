@@ -8,6 +8,7 @@ import sys
 import tempfile
 from typing import IO
 
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.kube.client.stdio.channels import ExecError, Stdio, converse
 from sextant._tools.compose.archives import last_name, pack, place_in_container, unpack
 from sextant._tools.compose.cluster.session import Container, Session
@@ -56,7 +57,7 @@ class _Copier:
             return
         is_folder = bool(await self._run("sh", "-c", _IS_FOLDER, "sh", destination))
         folder, name = place_in_container(source, destination, is_folder=is_folder)
-        with tempfile.TemporaryFile() as archive:
+        with tempfile.TemporaryFile(dir=parent_for_large_files()) as archive:
             await asyncio.to_thread(pack, self._copy, name, archive)
             await self._run("tar", "-xf", "-", "-C", folder, stdin=archive.fileno())
 
@@ -69,7 +70,7 @@ class _Copier:
         if destination == "-":
             await self._run(*command, stdout=sys.stdout.buffer)
             return
-        with tempfile.TemporaryFile() as archive:
+        with tempfile.TemporaryFile(dir=parent_for_large_files()) as archive:
             await self._run(*command, stdout=archive)
             archive.seek(0)
             await asyncio.to_thread(unpack, archive, last_name(source), destination)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant._cluster.addons.pipelines.catalogue import catalogue_text
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.foundation.fingerprints import code_fingerprint
 from sextant._shared.foundation.programs import find_program, output_of
 from sextant._shared.images.building.builder import build_image, extend_image
@@ -66,7 +67,7 @@ class ToolImages:
                 top = None
             if top is None or str(repository.reference.with_digest(top.digest)) != built:
                 self.progress(f"building {repository.reference} from this machine's programs")
-                with tempfile.TemporaryDirectory(prefix="sextant-image-") as work:
+                with tempfile.TemporaryDirectory(prefix="sextant-image-", dir=parent_for_large_files()) as work:
                     image = await self._build(kind, Path(work))
                     await image.push(repository)
                 top = image.top
@@ -92,7 +93,7 @@ class ToolImages:
 
 async def _go_toolchain() -> Tree:
     root = Path((await output_of(find_program("go"), "env", "GOROOT")).decode().strip())
-    tree = {CA_BUNDLE: Entry(bundle, 0o644)} if (bundle := ca_bundle()) else {}
+    tree = Tree()
     for name in ("VERSION", "go.env", "bin", "lib", "pkg", "src"):
         if (root / name).exists():
             tree |= tree_of((root / name).resolve(), f"{_GOROOT}/{name}", ("testdata", "*_test.go"))

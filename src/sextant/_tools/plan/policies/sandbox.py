@@ -5,12 +5,12 @@ A policy can name any file, URL or Unix socket, and may come from a commit. The 
 
 import asyncio
 import os
-import re
-import struct
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from sextant._shared.foundation.linux.elf import loader_of, parse_ldd
 from sextant._shared.foundation.platform.processes import which
 from sextant._shared.foundation.programs import Outcome
 from sextant._tools.plan.tools import Tools, UnavailableError, resource_limits
@@ -20,11 +20,6 @@ if sys.platform == "linux":
     from sextant._cluster.confinement.sandbox import Grant
 
 _SYSTEM_FILES = ("/dev/null", "/dev/urandom", "/etc/ld.so.cache")
-_LIBRARY = re.compile(r"^\t(?:\S+ => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
-_ELF64_LITTLE_ENDIAN = b"\x7fELF\x02\x01"
-_PT_INTERP = 3
-_ELF_HEADER = struct.Struct("<6s26xQ16xH")
-_PROGRAM_HEADER = struct.Struct("<I4xQ16xQ16x")
 
 
 async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -> Outcome:
@@ -45,33 +40,19 @@ async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -
         if outcome.code == SANDBOX_FAILED:
             cause = outcome.err.decode(errors="replace").strip()
             needs = "Linux 5.12, the right to make namespaces, and the program itself rather than a script"
-            raise UnavailableError(f"{program.name} only runs in a sandbox, which needs {needs} ({cause})")
+            remedy = "'sextant doctor --fix' grants that right, as does 'containers: true' in the action"
+            raise UnavailableError(f"{program.name} only runs in a sandbox, which needs {needs} ({cause}); {remedy}")
         return outcome
     raise UnavailableError(f"{program.name} only runs in a sandbox, which needs Linux")
 
 
 async def _needed_to_start(tools: Tools, executable: Path) -> set[Path]:
     """Return the files without which a program does not start. The engines' own releases need no library."""
-    names = [str(executable), *_SYSTEM_FILES, *await asyncio.to_thread(_loaders, executable)]
+    names = [str(executable), *_SYSTEM_FILES]
+    with suppress(OSError):  # if it cannot start either, the sandbox reports that
+        if loader := await asyncio.to_thread(loader_of, executable):  # ldd omits it for Go's PIE builds
+            names.append(loader)
     if which("ldd"):
         listing = await tools.run("ldd", [str(executable)])  # it fails for a static program, and lists nothing
-        names += _LIBRARY.findall(os.fsdecode(listing.out))
+        names += [path for _, path in parse_ldd(os.fsdecode(listing.out))]
     return {Path(os.path.normpath(name)) for name in names}  # noqa: ASYNC240 - it reads no file
-
-
-def _loaders(executable: Path) -> list[str]:
-    """Return the loader that a program names. ``ldd`` omits it if there is no library, as in Go's PIE builds."""
-    try:
-        with executable.open("rb") as file:
-            magic, table, count = _ELF_HEADER.unpack(file.read(_ELF_HEADER.size))
-            if magic != _ELF64_LITTLE_ENDIAN:
-                return []
-            file.seek(table)
-            segments = _PROGRAM_HEADER.iter_unpack(file.read(count * _PROGRAM_HEADER.size))
-            for kind, offset, size in segments:
-                if kind == _PT_INTERP:
-                    file.seek(offset)
-                    return [os.fsdecode(file.read(size).rstrip(b"\0"))]
-    except OSError, struct.error:
-        return []  # if it cannot start either, the sandbox reports that
-    return []

@@ -14,6 +14,7 @@ from sextant._cluster.settings import ClusterSettings, load_settings
 from sextant._cluster.supervision import preflight
 from sextant._shared.foundation.children.blocking import blocking_output
 from sextant._shared.foundation.fingerprints import files_fingerprint
+from sextant._shared.foundation.linux.elf import is_static_program
 from sextant._shared.foundation.programs import ProgramError, find_program
 from sextant._shared.images.building.builder import build_image
 from sextant._shared.images.building.cache import BuildCache
@@ -85,7 +86,7 @@ async def load_toolbox(layout: Layout, server: str, progress: Progress, *, may_i
 
 
 def _first_static(unpacked: Path) -> Path | None:
-    return next(filter(preflight.is_static_program, (Path(find_program("busybox")), unpacked)), None)
+    return next(filter(is_static_program, (Path(find_program("busybox")), unpacked)), None)
 
 
 def _unpack_package(target: Path) -> None:

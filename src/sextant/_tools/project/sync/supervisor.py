@@ -9,6 +9,7 @@ from importlib import resources
 from pathlib import Path
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
+from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.images.building.builder import extend_image
 from sextant._shared.images.building.layers import Entry
 from sextant._shared.images.building.recipe import Recipe
@@ -48,7 +49,7 @@ def supervise(artifact: Artifact, users: Sequence[tuple[JSONObject, JSONObject]]
     ``token`` identifies the build in a pod annotation.
     """
     if _LABEL not in (artifact.process.get("Labels") or {}):
-        return "it needs a statically linked BusyBox on this machine (busybox-static on Debian, busybox on Fedora)"
+        return f"it needs a statically linked BusyBox on this machine ({install_hint('busybox-static')})"
     commands = [_command_line(container, artifact.process) for _, container in users]
     for (obj, container), command in zip(users, commands, strict=True):
         if obstacle := _obstacle(obj, container, command):

@@ -107,7 +107,8 @@ class BuildSandbox(Launcher):
             writable, env["PIP_CACHE_DIR"] = (*writable, self._pip_cache), str(self._pip_cache)
         if self._obstacle:
             if not self._may_run_unconfined:
-                remedy = "add a Dockerfile, or " + ("drop --strict" if self.is_required else "allow that with --yes")
+                last_resort = "drop --strict" if self.is_required else "allow that with --yes"
+                remedy = f"run 'sextant doctor --fix', add a Dockerfile, or {last_resort}"
                 message = f"the packages' build code cannot be confined: {self._obstacle}: {remedy}"
                 raise self.approver.trust.refusal(message)
             return launch_command(argv, None, env, work)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from sextant._shared.foundation.formats.jsonio import JSONMapping, JSONObject
 from sextant._shared.foundation.linux.privileges import is_in_user_namespace
+from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import find_program, run_program
 from sextant._systems.kubernetes.node.volumes.mounter import MountError
 from sextant._systems.kubernetes.node.volumes.subpath import mounts_below
@@ -34,7 +35,7 @@ async def mount(source: JSONMapping, directory: Path, options: Sequence[str]) ->
     if is_in_user_namespace():
         raise MountError("nfs volumes need a node that runs as root")
     if not find_program("mount.nfs"):
-        raise MountError("mount.nfs is not installed on the node (the package nfs-common or nfs-utils has it)")
+        raise MountError(f"mount.nfs is not installed on the node ({install_hint('nfs-common')})")
     # With "bg", mount.nfs would report success at once, and the pod would write to the node's disk.
     options = [*options, "fg", *(["ro"] if source.get("readOnly") else [])]
     await asyncio.to_thread(directory.mkdir, parents=True, exist_ok=True, mode=0o750)

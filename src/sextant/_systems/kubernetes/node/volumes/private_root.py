@@ -11,12 +11,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from sextant._shared.foundation.files import presence
+from sextant._shared.wire.trust import SYSTEM_BUNDLES
 
 _OF_THE_KERNEL = (Path("/dev"), Path("/proc"), Path("/sys"))
 _SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - it holds the files of the machine's programs
 _FOLDERS = ("etc", "home", "lib/modules", "media", "mnt", "opt", "root", "run", "srv", "usr/src", "var/lib", "var/log")
 _OPEN_FOLDERS = ("dev/shm", "tmp", "var/tmp")
-_COPIED_FILES = ("etc/localtime", "etc/os-release", "etc/ssl/certs/ca-certificates.crt")
+_COPIED_FILES = ("etc/localtime", "etc/os-release", *(bundle.removeprefix("/") for bundle in SYSTEM_BUNDLES))
 
 
 def private_root_of(node_directory: Path) -> Path:

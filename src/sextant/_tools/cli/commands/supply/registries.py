@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant._shared.foundation import exit_codes
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 
 if TYPE_CHECKING:
     from sextant._shared.images.content import ContentStore
@@ -78,5 +79,5 @@ def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
 def scratch_content() -> Iterator[ContentStore]:
     from sextant._shared.images.content import ContentStore
 
-    with tempfile.TemporaryDirectory(prefix="sextant-image-") as directory:
+    with tempfile.TemporaryDirectory(prefix="sextant-image-", dir=parent_for_large_files()) as directory:
         yield ContentStore(Path(directory))
