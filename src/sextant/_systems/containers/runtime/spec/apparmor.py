@@ -21,13 +21,13 @@ profile {DEFAULT_NAME} flags=(attach_disconnected,mediate_deleted) {{
   signal (receive),
   signal (send) peer={DEFAULT_NAME},
   signal (send) peer={DEFAULT_NAME}//&unconfined,
-  signal (send) peer={DEFAULT_NAME}//&crun,
-  signal (send) peer={DEFAULT_NAME}//&runc,
+  signal (send) peer=crun//&{DEFAULT_NAME},
+  signal (send) peer=runc//&{DEFAULT_NAME},
   ptrace (readby,tracedby),
   ptrace (read,trace) peer={DEFAULT_NAME},
   ptrace (read,trace) peer={DEFAULT_NAME}//&unconfined,
-  ptrace (read,trace) peer={DEFAULT_NAME}//&crun,
-  ptrace (read,trace) peer={DEFAULT_NAME}//&runc,
+  ptrace (read,trace) peer=crun//&{DEFAULT_NAME},
+  ptrace (read,trace) peer=runc//&{DEFAULT_NAME},
   deny /proc/* w,
   deny /proc/{{[^0-9s/],s[^y/]}}*/** w,
   deny /proc/{{kcore,kmem,mem,sysrq-trigger}} rwklx,
@@ -38,7 +38,10 @@ profile {DEFAULT_NAME} flags=(attach_disconnected,mediate_deleted) {{
   deny /sys/{{firmware,kernel/security,devices/virtual/powercap}}/** rwklx,
 }}
 """
-"""Under ``noNewPrivileges``, a container's profile is stacked on the OCI runtime's own, as in ``NAME//&crun``."""
+"""Under ``noNewPrivileges``, a container's profile is stacked on the OCI runtime's own.
+
+The kernel lists the profiles of a stack in alphabetical order, and a rule matches only that order.
+"""
 BUILDER_NAME = "sextant-builder"
 BUILDER_PROFILE = DEFAULT_PROFILE.replace(DEFAULT_NAME, BUILDER_NAME).replace(
     "deny mount,", "mount,\n  pivot_root,\n  userns,"
@@ -50,6 +53,10 @@ LOADED = Path("/sys/kernel/security/apparmor/profiles")
 
 def is_enabled() -> bool:
     return _ENABLED.exists() and _ENABLED.read_text().startswith("Y") and LOADED.exists()
+
+
+def is_loaded(name: str, loaded: Path = LOADED) -> bool:
+    return name in {line.rpartition(" (")[0] for line in loaded.read_text().splitlines()}
 
 
 async def load_default() -> None:
@@ -84,6 +91,6 @@ def profile_name(context: JSONObject, *, is_supported: bool, loaded: Path = LOAD
         raise InvalidArgumentError("apparmor is not supported on this node")
     if kind != "Localhost":
         return "" if context.get("privileged") else DEFAULT_NAME
-    if name not in {line.rpartition(" (")[0] for line in loaded.read_text().splitlines()}:
+    if not is_loaded(name, loaded):
         raise InvalidArgumentError(f"apparmor profile not found {name}")
     return name
