@@ -1,6 +1,5 @@
 """crun as the default OCI runtime: when it is chosen, that it confines as runc does, and that pods keep theirs."""
 
-import asyncio
 import os
 import re
 import shutil
@@ -17,7 +16,6 @@ from sextant._shared.cri.ulimits import ULIMITS
 from sextant._shared.foundation.clock import SystemClock
 from sextant._shared.foundation.lifecycle import running
 from sextant._shared.foundation.linux.cgroups import CgroupTree
-from sextant._shared.foundation.platform.loop import new_event_loop
 from sextant._systems.containers.runtime import probe
 from sextant._systems.containers.runtime.crun.devices import attach_filter
 from sextant._systems.containers.runtime.server import RuntimeServer
@@ -58,6 +56,7 @@ LIMIT_FILES = (
     *("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.shares"),
     *("memory.max", "memory.swap.max", "cpu.max", "pids.max"),
 )
+NO_LUCK = "a test container failed: failed to create task: OCI runtime create failed: no luck: unknown"
 CONTEXTS = {
     "default": {},
     "restricted": {
@@ -147,31 +146,14 @@ async def test_crun_confines_a_container_and_its_execs_as_runc_does(tmp_path, co
 
 
 @needs_crun
-@pytest.mark.parametrize("handler", ["runc", "crun"])
-def test_limits_change_on_the_event_loop_of_a_node(tmp_path, handler):
-    """There, a child's standard input is a socket, which cannot be opened as ``/dev/stdin``."""
-
-    async def updated_limits():
-        async with runtime(tmp_path) as cri:
-            sandbox = await sandbox_of(cri, "pod", handler)
-            container = await cri.run(sandbox, "main", ["sleep", "100"], linux={"resources": RESOURCES})
-            await cri.call("UpdateContainerResources", containerId=container, linux={"memoryLimitInBytes": 96 << 20})
-            return limits_of(cri, "pod", container)
-
-    limits = asyncio.run(updated_limits(), loop_factory=new_event_loop)
-    assert any(line.endswith(f": {96 << 20}") for line in limits)
-
-
-@needs_crun
 async def test_crun_is_not_used_if_a_hardened_container_cannot_signal_its_child(tmp_path, monkeypatch):
     """A seccomp rule stands in for an AppArmor profile that crun has stacked."""
     build_spec = probe.build_spec
 
     def without_signals(given):
         spec = build_spec(given)
-        if spec["process"]["noNewPrivileges"]:
-            refusal = {"names": ["kill"], "action": "SCMP_ACT_ERRNO"}
-            spec["linux"]["seccomp"] = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [refusal]}
+        refusal = {"names": ["kill"], "action": "SCMP_ACT_ERRNO"}
+        spec["linux"]["seccomp"] = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [refusal]}
         return spec
 
     monkeypatch.setattr(probe, "build_spec", without_signals)
@@ -328,7 +310,26 @@ def install_broken(crun):
 async def test_a_crun_that_cannot_run_a_container_is_not_used(tmp_path, crun):
     install_broken(crun)
     used, findings = await chosen(tmp_path)
-    assert (used, findings["crun_problem"]) == ("runc", "a test container did not run: no luck")
+    assert (used, findings["crun_problem"]) == ("runc", NO_LUCK)
+
+
+@needs_crun
+@pytest.mark.parametrize(
+    ("verb", "answer", "problem"),
+    [
+        ("update", "echo refused >&2; exit 1", "update: refused"),
+        ("update", "exit 0", "has not changed its memory limit"),
+        ("exec", "echo refused >&2; exit 1", "exec failed: refused"),
+        ("pause", "echo refused >&2; exit 1", "pause failed: refused"),
+    ],
+)
+async def test_a_crun_that_fails_at_a_later_step_is_not_used(tmp_path, crun, verb, answer, problem):
+    crun.write_text(f'#!/bin/sh\ncase " $* " in *" {verb} "*) {answer} ;; esac\nexec {CRUN} "$@"\n')
+    crun.chmod(0o755)
+    used, findings = await chosen(tmp_path)
+    assert used == "runc"
+    assert problem in findings["crun_problem"]
+    assert list(config_for(tmp_path).root.glob("probe-crun/*")) == []
 
 
 def doctor_says(tmp_path):
@@ -339,7 +340,7 @@ def doctor_says(tmp_path):
 def test_doctor_says_why_crun_is_not_used(tmp_path, crun):
     assert doctor_says(tmp_path).startswith("runc; crun would start processes faster")
     install_broken(crun)
-    assert doctor_says(tmp_path) == "runc; crun is not used: a test container did not run: no luck"
+    assert doctor_says(tmp_path) == f"runc; crun is not used: {NO_LUCK}"
     runc = '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]\nBinaryName = "runc"'
     (tmp_path / "runtime.toml").write_text(f"version = 2\n{runc}")
     assert doctor_says(tmp_path) == "runc; crun is not used: the configuration chooses runc"
@@ -347,4 +348,4 @@ def test_doctor_says_why_crun_is_not_used(tmp_path, crun):
 
 @needs_crun
 def test_doctor_names_crun(tmp_path):
-    assert re.fullmatch(r"crun \d\S+, tried", doctor_says(tmp_path))
+    assert re.fullmatch(r"crun \d\S+, tried( without AppArmor)?", doctor_says(tmp_path))

@@ -151,7 +151,6 @@ def test_root_with_dockers_default_capabilities_gets_no_node(monkeypatch, capsys
 )
 def test_a_firewall_that_is_installed_but_does_not_work_is_found(tmp_path, monkeypatch, nft, check, value):
     mock_program(monkeypatch, tmp_path, "nft", nft)
-    monkeypatch.setattr(containers, "is_loaded", lambda _: True)
     finding = next(finding for finding in containers.check_containers() if finding.name == check)
     assert (finding.is_well, value in finding.value) == (False, True)
 

@@ -122,3 +122,11 @@ def test_a_real_group_limits_counts_and_kills() -> None:
             if tree.remove(path.rpartition("/")[0]):
                 break
     assert not tree.exists(path)
+
+
+def test_v2_limits_memory_where_the_cpu_controller_is_not_delegated(unified: Path) -> None:
+    (unified / "cgroup.controllers").write_text("memory pids\n")
+    (unified / "g").mkdir()
+    (unified / "g/memory.max").touch()
+    CgroupTree(unified).set_limits("/g", Limits(cpu_shares=2, cpu_quota_us=50_000, memory_bytes=4096))
+    assert (unified / "g/memory.max").read_text() == "4096"

@@ -33,7 +33,7 @@ async def test_apparmor_and_overlayfs_get_a_second_try(recovers, monkeypatch, tm
         "_missing": Mock(return_value=""),
         "is_in_user_namespace": Mock(return_value=False),
         "Runc": Mock(return_value=Mock(version=AsyncMock(return_value="1.2.0"))),
-        "_clear": AsyncMock(),
+        "remove_leftovers": AsyncMock(),
         "apparmor": Mock(load_default=AsyncMock()),
         "_try_overlay": Mock(side_effect=[False, recovers]),
         "_smoke": AsyncMock(side_effect=["", "busy", "" if recovers else "busy"]),
@@ -66,7 +66,8 @@ def test_the_native_snapshotter_stays_while_it_has_writable_snapshots(tmp_path):
 
 
 @pytest.mark.parametrize("rule", ["signal (send)", "ptrace (read,trace)"])
-@pytest.mark.parametrize("stacked", ["", "//&unconfined", "//&crun", "//&runc"])
-def test_processes_reach_each_other_under_a_profile_that_the_oci_runtime_has_stacked(rule, stacked):
-    assert f"{rule} peer=sextant-default{stacked},\n" in apparmor.DEFAULT_PROFILE
-    assert f"{rule} peer=sextant-builder{stacked},\n" in apparmor.BUILDER_PROFILE
+@pytest.mark.parametrize("others", [[], ["unconfined"], ["crun"], ["runc"]])
+def test_processes_reach_each_other_under_a_profile_that_the_oci_runtime_has_stacked(rule, others):
+    """The kernel sorts a stack's profiles."""
+    for name, profile in (("sextant-default", apparmor.DEFAULT_PROFILE), ("sextant-builder", apparmor.BUILDER_PROFILE)):
+        assert f"{rule} peer={'//&'.join(sorted([name, *others]))},\n" in profile

@@ -302,3 +302,11 @@ def test_an_annotated_mount_becomes_a_tmpfs_with_only_an_owner_mode_and_size(tmp
     assert (mount["type"], mount["options"]) == ("tmpfs", ["rw", "nosuid", "nodev", "uid=1", "mode=700"])
     with pytest.raises(InvalidArgumentError, match="valid values: uid, gid, mode, size"):
         mounted('["rbind"]')
+
+
+def test_the_limits_of_a_controller_that_is_not_delegated_are_left_out():
+    asked = {"cpuShares": 2, "cpusetCpus": "0", "memoryLimitInBytes": 5}
+    clamps = HostLimits(ALL, withheld_controllers=frozenset({"cpuset"}))
+    assert oci_resources(asked, clamps) == {"cpu": {"shares": 2}, "memory": {"limit": 5}}
+    clamps = HostLimits(ALL, withheld_controllers=frozenset({"cpu", "cpuset"}))
+    assert oci_resources(asked, clamps) == {"memory": {"limit": 5}}

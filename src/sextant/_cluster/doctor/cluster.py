@@ -10,6 +10,7 @@ from sextant._cluster.doctor.findings import Finding
 from sextant._cluster.doctor.oci_runtime import check_oci_runtime
 from sextant._cluster.invocation import to_type
 from sextant._cluster.layout import Layout
+from sextant._cluster.rootless.limits import expected_controllers, node_controllers, unenforced
 from sextant._cluster.settings import load_settings, lock_holder, supervisor_pid
 from sextant._shared.foundation.children.blocking import blocking_output
 from sextant._shared.foundation.remedies import split_remedy
@@ -65,7 +66,19 @@ def _network(layout: Layout) -> list[Finding]:
         findings.append(_services(layout, settings.effective_node_name))
     if loss := lost_uplink(layout):
         findings.append(Finding("node's uplink", False, *loss, failure="failed"))
+    if lock_holder(layout.keeper_lock) is not None:
+        findings += _node_cgroups(layout)
     return findings
+
+
+def _node_cgroups(layout: Layout) -> list[Finding]:
+    """Check that a running rootless node has the cgroups that a new one would get."""
+    loss = unenforced(node_controllers(layout))
+    if loss in ("", unenforced(expected_controllers())):  # the check of the machine reports the latter
+        return []
+    remedy = f"run '{to_type('down', layout=layout)}', then '{to_type('up', layout=layout)}'"
+    cause = f"{loss}, as the node started without them"
+    return [Finding("node's cgroups", False, cause, remedy, is_optional=True, failure="warning")]
 
 
 def _services(layout: Layout, node: str) -> Finding:

@@ -11,6 +11,7 @@ from sextant._cluster.doctor import fixes, trials
 from sextant._cluster.doctor.findings import Finding
 from sextant._cluster.privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant._cluster.rootless import support
+from sextant._cluster.rootless.limits import unenforced
 from sextant._shared.foundation.children.blocking import run_blocking
 from sextant._shared.foundation.linux.cgroups import CgroupTree
 from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
@@ -20,7 +21,11 @@ from sextant._shared.foundation.platform.processes import is_root
 from sextant._shared.foundation.programs import find_program, search_path
 
 _WITHOUT_BRIDGE_NETFILTER = "a Service's pods see the node's address as the caller's"
-_NO_LIMITS = "rootless: no limits of CPU and memory (full isolation needs root)"
+_DELEGATION_REMEDY = (
+    "on a machine with cgroup v2, install dbus-user-session or your distribution's D-Bus for users, "
+    "and log in again or run 'loginctl enable-linger'"
+)
+_CPU_REMEDY = "as root, add 'Delegate=cpu memory pids' to [Service] with 'systemctl edit user@.service', and reboot"
 
 
 class _Outcome(NamedTuple):
@@ -95,7 +100,7 @@ def _cgroups() -> Finding:
 
 
 def _rootless() -> Iterator[Finding]:
-    yield Finding("isolation", True, _NO_LIMITS)
+    yield Finding("isolation", True, "rootless (full isolation needs root)")
     sizes = "/".join(str(support.id_range(kind)[1]) for kind in ("subuid", "subgid"))
     usermod = support.ids_remedy()
     yield Finding("user ids", support.has_ids(), sizes, usermod, fix=fixes.Fix("Add subordinate ids", (usermod,)))
@@ -103,9 +108,22 @@ def _rootless() -> Iterator[Finding]:
         fix = fixes.allow_user_namespaces()
         yield Finding("user namespaces", False, "", support.namespaces_remedy() if fix else PRIVILEGES_REMEDY, fix=fix)
         return
-    failure = _try("namespaces").failure if support.has_ids() and find_program("newuidmap") else ""
+    can_map = support.has_ids() and bool(find_program("newuidmap"))
+    failure = _try("namespaces").failure if can_map else ""
     remedy = "newuidmap and newgidmap must be able to gain privileges: check their modes, and NoNewPrivileges"
     yield Finding("user namespaces", not failure, failure or "tried", remedy, failure="failed")
+    if can_map and not failure:
+        yield _delegated_cgroups()
+
+
+def _delegated_cgroups() -> Finding:
+    result, failure = _try("delegation")
+    loss = unenforced(result.split())
+    if failure:
+        return Finding("cgroups", False, f"{loss}, as {failure}", _DELEGATION_REMEDY, is_optional=True)
+    if loss:
+        return Finding("cgroups", False, f"{loss}, as systemd does not delegate cpu", _CPU_REMEDY, is_optional=True)
+    return Finding("cgroups", True, "delegated by systemd: limits of memory, CPU and processes hold")
 
 
 def _pod_network() -> Iterator[Finding]:

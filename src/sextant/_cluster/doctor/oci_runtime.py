@@ -2,6 +2,7 @@
 
 import asyncio
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 from sextant._cluster.doctor.findings import Finding
@@ -15,7 +16,9 @@ from sextant._shared.foundation.platform.processes import is_root
 from sextant._shared.foundation.programs import find_program
 from sextant._systems.containers.runtime.config import RuntimeConfig
 from sextant._systems.containers.runtime.crun.choice import crun_version, objection
-from sextant._systems.containers.runtime.probe import try_crun
+from sextant._systems.containers.runtime.crun.trial import try_crun
+from sextant._systems.containers.runtime.probe import static_features
+from sextant._systems.containers.runtime.spec import apparmor
 
 _NAME = "OCI runtime"
 
@@ -40,6 +43,13 @@ async def _choice(config: RuntimeConfig, scratch: Path) -> str:
     version = await crun_version(binary)
     if fallback == "crun":
         return f"crun {version}, by the configuration"
-    if reason := objection(config, version, is_rootless=is_rootless) or await try_crun(binary, scratch, CgroupTree()):
+    if reason := objection(config, version, is_rootless=is_rootless):
         return f"{fallback}; crun is not used: {reason}"
-    return f"crun {version}, tried"
+    # A node loads its AppArmor profile, which would outlast this check.
+    needs_profile = config.with_apparmor and apparmor.is_enabled()
+    has_profile = needs_profile and apparmor.is_loaded(apparmor.DEFAULT_NAME)
+    cgroups = CgroupTree()
+    clamps = replace(static_features(cgroups).clamps, has_apparmor=has_profile)
+    if problem := await try_crun(binary, scratch, cgroups, clamps):
+        return f"{fallback}; crun is not used: {problem}"
+    return f"crun {version}, tried" + (" without AppArmor" if needs_profile and not has_profile else "")

@@ -12,7 +12,7 @@ import sys
 from ipaddress import IPv4Interface, IPv4Network
 from pathlib import Path
 
-from sextant._cluster.rootless import keeper, support
+from sextant._cluster.rootless import delegation, keeper, support
 from sextant._shared.foundation.children.blocking import blocking_output, run_blocking
 from sextant._shared.foundation.linux.cgroups import CgroupTree
 from sextant._shared.foundation.linux.kernel_modules import BRIDGE_NETFILTER, is_loaded
@@ -49,6 +49,22 @@ def try_cgroup() -> None:
             raise OSError(f"no process can enter a cgroup in {group.parent}")
     finally:
         group.rmdir()
+
+
+def try_delegation() -> int:
+    """Make a rootless node's cgroups, and print their controllers. Return the exit code."""
+    try:
+        scope = delegation.start_scope()
+    except delegation.NotDelegatedError as reason:
+        sys.exit(str(reason))
+
+    def inside() -> None:
+        keeper.separate_cgroups(scope)
+        try_cgroup()
+        _print(" ".join(CgroupTree().controllers))
+
+    uid_map, gid_map = support.id_maps()
+    return keeper.run_in_user_namespace(uid_map, gid_map, inside)
 
 
 def try_policy() -> None:
@@ -123,6 +139,8 @@ def _print(result: str) -> None:
 
 def main(name: str) -> int:
     """Run a trial with a node's privileges: root's, or those in a user namespace with the user's subordinate ids."""
+    if name == "delegation":
+        return try_delegation()
     trial = {"namespaces": try_namespaces, "cgroup": try_cgroup, "policy": try_policy, "proxies": try_proxies}[name]
     if os.geteuid() == 0:
         return 0 if keeper.succeeded(keeper.fork(trial)) else 1

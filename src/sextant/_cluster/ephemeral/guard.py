@@ -38,7 +38,7 @@ def main(data_dir: str, cgroup: str, channel: str, uid_map: str, gid_map: str, *
         signal.signal(number, lambda *_: None)  # the command would inherit SIG_IGN
     work = partial(_guard, Path(data_dir), cgroup, socket.socket(fileno=int(channel)), command)
     if uid_map:
-        return keeper.run_in_user_namespace(uid_map, gid_map, work)
+        return keeper.run_as_node(uid_map, gid_map, work)
     return 0 if keeper.succeeded(keeper.fork(work)) else 1
 
 

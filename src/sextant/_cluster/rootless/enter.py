@@ -8,12 +8,18 @@ import os
 import signal
 import sys
 
-NAMESPACES = ("user", "pid", "net", "mnt")
+if __name__ == "__main__":  # isolated mode knows no package path
+    sys.path.insert(0, __file__.rpartition("/sextant/")[0])
+
+from sextant._cluster.rootless.delegation import join_scope
+
+NAMESPACES = ("user", "cgroup", "pid", "net", "mnt")
 PR_SET_PDEATHSIG = 1
 FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGUSR2)
 
 
 def main(keeper: str, *command: str) -> int:
+    join_scope(int(keeper))
     libc = ctypes.CDLL(None, use_errno=True)
     spaces = {name: os.open(f"/proc/{keeper}/ns/{name}", os.O_RDONLY) for name in NAMESPACES}
     for name, space in spaces.items():

@@ -18,10 +18,12 @@ from collections.abc import Callable
 if __name__ == "__main__":  # isolated mode knows no package path
     sys.path.insert(0, __file__.rpartition("/sextant/")[0])
 
+from sextant._cluster.rootless import delegation
 from sextant._systems.containers.runtime.monitor.namespaces import check, raise_loopback
 
 LOCK_SECONDS = 10
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
+CLONE_NEWCGROUP = 0x2000000
 MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_BIND, MS_REC, MS_SLAVE = 2, 4, 8, 0x1000, 0x4000, 0x80000
 PR_SET_DUMPABLE = 4
 # Where slirp4netns answers DNS questions, by the machine's own resolvers.
@@ -72,7 +74,29 @@ def main(directory: str, uid_map: str, gid_map: str) -> int:
     os.chdir(directory)
     lock = os.open("keeper.lock", os.O_RDWR | os.O_CREAT, 0o600)
     take_lock(lock)
-    return run_in_user_namespace(uid_map, gid_map, lambda: make_pid_namespace(lock))
+    return run_as_node(uid_map, gid_map, lambda: make_pid_namespace(lock))
+
+
+def run_as_node(uid_map: str, gid_map: str, work: Callable[[], None]) -> int:
+    """Like ``run_in_user_namespace``. Where systemd delegates cgroups, ``work`` has a tree of its own."""
+    try:
+        scope = delegation.start_scope()
+    except delegation.NotDelegatedError as reason:
+        os.write(2, f"the node has no cgroups: {reason}\n".encode())
+        return run_in_user_namespace(uid_map, gid_map, work)
+
+    def with_cgroups() -> None:
+        separate_cgroups(scope)
+        work()
+
+    return run_in_user_namespace(uid_map, gid_map, with_cgroups)
+
+
+def separate_cgroups(scope: str) -> None:
+    """Make this process's cgroup, whose directory is ``scope``, the root of its tree."""
+    check(libc.unshare(CLONE_NEWCGROUP | CLONE_NEWNS), "make a cgroup namespace")
+    delegation.vacate(scope)
+    check(libc.mount(os.fsencode(scope), b"/sys/fs/cgroup", None, MS_BIND, None), "mount the node's cgroups")
 
 
 def run_in_user_namespace(uid_map: str, gid_map: str, work: Callable[[], None]) -> int:

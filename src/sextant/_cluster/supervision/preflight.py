@@ -93,6 +93,7 @@ def can_run_node() -> bool:
 
 
 def can_run_rootless() -> bool:
+    from sextant._cluster.rootless.limits import expected_controllers, unenforced
     from sextant._cluster.rootless.support import missing, why_isolated
 
     if lacking := missing():
@@ -100,8 +101,8 @@ def can_run_rootless() -> bool:
             report_progress(f"no node: missing {requirement.what} (as root: {requirement.remedy})")
         report_progress("the control plane runs without a node")
         return False
-    doctor = to_type("doctor")
-    report_progress(f"the node is rootless: containers run without limits of CPU and memory; see '{doctor}'")
+    loss = unenforced(expected_controllers())
+    report_progress(f"the node is rootless: {loss}; see '{to_type('doctor')}'" if loss else "the node is rootless")
     if lack := why_isolated():
         text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
         report_progress(text)

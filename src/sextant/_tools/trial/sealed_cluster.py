@@ -15,6 +15,7 @@ from sextant._cluster.bundled import parts
 from sextant._cluster.ephemeral import as_pod
 from sextant._cluster.ephemeral.cluster import EphemeralCluster, launched, require_prerequisites
 from sextant._cluster.layout import Layout
+from sextant._cluster.rootless.delegation import controllers_of
 from sextant._cluster.rootless.node import entering
 from sextant._cluster.sealed import listing
 from sextant._cluster.sealed.mark import image_socket, init_pid_file, mark_sealed
@@ -59,6 +60,14 @@ class SealedCluster:
     def layout(self) -> Layout:
         return self.namespaces.layout
 
+    @property
+    def enforces_memory_limits(self) -> bool:
+        return not os.geteuid() or "memory" in controllers_of(self._init_pid)
+
+    @property
+    def _init_pid(self) -> int:
+        return int(init_pid_file(self.layout).read_text())
+
     def kubeconfig_for(self, namespace: str) -> Kubeconfig:
         kubeconfig = copy.deepcopy(self.kubeconfig)
         kubeconfig.contexts[kubeconfig.current_context]["namespace"] = namespace
@@ -94,7 +103,7 @@ class SealedCluster:
         return msgspec.msgpack.decode(encoded, type=list[listing.Listing])
 
     def _entering(self, module: str, arguments: Sequence[str]) -> list[str]:
-        return entering(int(init_pid_file(self.layout).read_text()), arguments, module)
+        return entering(self._init_pid, arguments, module)
 
 
 def no_room(layout: Layout, what: str) -> PlanError:

@@ -1,6 +1,5 @@
 """The subject of a trial of manifests or of a chart: some workloads of a cluster."""
 
-import os
 from collections.abc import Callable, Iterable, Sequence
 
 from sextant._cluster.layout import Layout
@@ -102,7 +101,7 @@ class Workloads:
         self._setting.gaps += await seed(cluster.client, seeds)
         await self._take_in(scope)
         self._note_doubts()
-        if os.geteuid() and not self._real:
+        if not self._real and not self._cluster.enforces_memory_limits:
             self._note_memory_limits()
         return self._setting
 
@@ -156,12 +155,12 @@ class Workloads:
                 self._setting.gaps.append(Unchecked("the run", "its pods are replaced only once they are deleted", ref))
 
     def _note_memory_limits(self) -> None:
-        """Without root the copy has no cgroups, so it cannot show what a changed limit does in another cluster."""
+        """Without cgroups, the copy cannot show what a changed limit does in another cluster."""
         for obj in self._originals.new_workloads():
             ref = ObjectRef.of(obj)
             former = [_memory_limits(old) for _, old in self._originals.of({ref})]
             if (limits := _memory_limits(obj)) and limits not in former and ref in self._written:
-                self._setting.gaps.append(left_out("its new memory limit, which needs root", ref))
+                self._setting.gaps.append(left_out("its new memory limit, which needs root or delegated cgroups", ref))
 
     async def start(self) -> Exit:
         await self._create(self._scope)

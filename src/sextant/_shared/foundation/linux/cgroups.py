@@ -343,9 +343,10 @@ class _V2:
 
     def set_limits(self, path: str, limits: Limits) -> None:
         group = self.root / path.lstrip("/")
-        if limits.cpu_shares is not None:
+        has_cpu = "cpu" in self.controllers  # before its version 252, systemd does not delegate it to users
+        if limits.cpu_shares is not None and has_cpu:
             _write(group / "cpu.weight", str(shares_to_weight(limits.cpu_shares)))
-        if limits.cpu_quota_us is not None:
+        if limits.cpu_quota_us is not None and has_cpu:
             quota = "max" if limits.cpu_quota_us < 0 else str(limits.cpu_quota_us)
             _write(group / "cpu.max", f"{quota} {limits.cpu_period_us or 100_000}")
         for name, value in (("memory.max", limits.memory_bytes), ("pids.max", limits.pids)):

@@ -10,6 +10,7 @@ import logging
 import os
 import re
 import tempfile
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -18,11 +19,10 @@ import orjson
 
 from sextant._shared.foundation.files.temporary import work_directory
 from sextant._shared.foundation.files.trees import remove_tree
-from sextant._shared.foundation.linux.cgroups import CgroupTree
+from sextant._shared.foundation.linux.cgroups import V2_CONTROLLERS, CgroupTree
 from sextant._shared.foundation.linux.privileges import current_capabilities, is_in_user_namespace
 from sextant._shared.foundation.platform.packages import install_hint
 from sextant._shared.foundation.programs import ProgramError, find_program, run_program
-from sextant._systems.containers.runtime.errors import CRIError
 from sextant._systems.containers.runtime.spec import apparmor
 from sextant._systems.containers.runtime.spec.capabilities import SYS_RESOURCE, from_mask
 from sextant._systems.containers.runtime.spec.mounts import PodFiles
@@ -34,7 +34,6 @@ from sextant._systems.containers.runtime.unpack.inroot import has_openat2
 
 logger = logging.getLogger("sextant.runtime.probe")
 _NO_OVERLAY = "no overlayfs: images are copied for each container"
-_SIGNAL_A_CHILD = ("/bin/sh", "-c", "/bin/sleep 9 & kill $!")
 _HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
 
 
@@ -85,7 +84,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
 
     This takes tens of milliseconds if all features are available.
     """
-    findings = _limits(cgroups)
+    findings = static_features(cgroups)
     path = find_program(binary)
     findings.problem = _missing(binary, path, cgroups)
     # Images can be unpacked and mounted even where no container can run.
@@ -100,7 +99,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     runc = Runc(path, root / "probe-runc")
     findings.oci_runtime_version = findings.runc_version = await runc.version()
     cgroups.vacate_root()
-    await _clear(runc, root, cgroups)
+    await remove_leftovers(runc, root, cgroups)
     await _try_containers(runc, root, findings)
     if with_apparmor and findings.tier == "T0" and apparmor.is_enabled():
         await _try_apparmor(runc, root, findings)
@@ -113,7 +112,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     return findings
 
 
-def _limits(cgroups: CgroupTree) -> HostFeatures:
+def static_features(cgroups: CgroupTree) -> HostFeatures:
     """Return the features that can be told without a container."""
     findings = HostFeatures(cgroup_version=cgroups.version, has_openat2=has_openat2())
     mask = current_capabilities()
@@ -127,31 +126,21 @@ def _limits(cgroups: CgroupTree) -> HostFeatures:
     if not cgroups.version:
         findings.clamped.append("no control groups: limits of CPU and memory are not enforced")
     has_swap_limit = cgroups.version == 2 or (cgroups.root / "memory/memory.memsw.limit_in_bytes").exists()
+    is_delegated = is_rootless and cgroups.version == 2
     findings.clamps = HostLimits(
-        from_mask(mask), minimum, cgroup_version=cgroups.version, has_swap_limit=has_swap_limit, is_rootless=is_rootless
+        from_mask(mask),
+        minimum,
+        cgroup_version=cgroups.version,
+        has_swap_limit=has_swap_limit,
+        is_rootless=is_rootless,
+        withheld_controllers=frozenset(V2_CONTROLLERS).difference(cgroups.controllers) if is_delegated else frozenset(),
     )
+    if "cpu" in findings.clamps.withheld_controllers:
+        findings.clamped.append("the cgroup controller cpu is not delegated: limits of CPU are not enforced")
     return findings
 
 
-async def try_crun(binary: str, root: Path, cgroups: CgroupTree, clamps: HostLimits | None = None) -> str:
-    """Run the test container with crun, under runc's ``clamps``. Return why that failed, or "" if it ran.
-
-    The container signals a child under ``noNewPrivileges``, which AppArmor may refuse with crun but not with runc.
-    """
-    crun = Runc(binary, root / "probe-crun")
-    problem = ""
-    for _ in range(2):
-        try:
-            await _clear(crun, root, cgroups)
-            problem = await _smoke(crun, root, clamps or _limits(cgroups).clamps, is_hardened=True)
-        except (CRIError, ProgramError, OSError) as error:
-            problem = str(error)
-        if not problem:
-            return ""
-    return f"a test container did not run: {problem}"
-
-
-async def _clear(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
+async def remove_leftovers(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
     """Clean up after a process that was killed during feature detection."""
     for name in await runc.list_ids():
         await runc.delete(name)
@@ -218,22 +207,30 @@ async def _try_containers(runc: Runc, root: Path, findings: HostFeatures) -> Non
     findings.tier, findings.problem = "none", f"a test container did not run: {error}"
 
 
-async def _smoke(runc: Runc, root: Path, clamps: HostLimits, *, is_hardened: bool = False) -> str:
+async def _smoke(runc: Runc, root: Path, clamps: HostLimits) -> str:
     """Run a test container with the host's programs; return the failure message, or "" on success."""
-    bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
-    try:
-        given = _smoke_input(bundle, clamps)
-        if is_hardened:
-            given.config["command"] = list(_SIGNAL_A_CHILD)
-            given.config["linux"]["securityContext"]["noNewPrivs"] = True
-        spec = build_spec(given)
-        spec["process"]["oomScoreAdj"] = max(-998, clamps.oom_score_adj_minimum)
-        (bundle / "config.json").write_bytes(orjson.dumps(spec))
+    with smoke_bundle(root) as bundle:
+        (bundle / "config.json").write_bytes(orjson.dumps(smoke_spec(bundle, clamps)))
         outcome = await run_program(*runc.run_argv(bundle.name, bundle))
         return outcome.err.decode(errors="replace").strip() or "it failed" if outcome.code else ""
+
+
+@contextlib.contextmanager
+def smoke_bundle(root: Path) -> Iterator[Path]:
+    """Yield a directory for a test container, whose name is also the container's."""
+    bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
+    try:
+        yield bundle
     finally:
         with contextlib.suppress(FileNotFoundError):
             remove_tree(bundle)
+
+
+def smoke_spec(bundle: Path, clamps: HostLimits) -> dict[str, Any]:
+    """Return the OCI spec of a test container that runs the host's ``/bin/true``, and make its root in ``bundle``."""
+    spec = build_spec(_smoke_input(bundle, clamps))
+    spec["process"]["oomScoreAdj"] = max(-998, clamps.oom_score_adj_minimum)
+    return spec
 
 
 def _smoke_input(bundle: Path, clamps: HostLimits) -> SpecInput:

@@ -129,7 +129,10 @@ def _examine_running(layout: Layout, settings: ClusterSettings, supervisor: int 
     if settings.disabled:
         notes.append(f"disabled: {', '.join(settings.disabled)}")
     if settings.node and os.geteuid() != 0:
-        notes.append("the node is rootless: no limits of CPU and memory, and no route to pod IPs or cluster IPs")
+        from sextant._cluster.rootless.limits import node_controllers, unenforced
+
+        losses = ("no route to pod IPs or cluster IPs", unenforced(node_controllers(layout)))
+        notes.append(f"the node is rootless: {'; '.join(filter(None, losses))}")
     return _Status("running", reason or _why_isolated(layout), notes, supervisor, control_planes)
 
 

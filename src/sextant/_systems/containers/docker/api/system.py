@@ -15,6 +15,7 @@ from sextant._systems.containers.docker.api.builder import cache_usage
 from sextant._systems.containers.docker.api.calls import JSON_TYPE, Call, Routes, json_line, json_reply
 from sextant._systems.containers.docker.errors import InvalidParameterError
 from sextant._systems.containers.docker.events import Events, is_selected
+from sextant._systems.containers.docker.oci.machine import cgroup_controllers
 from sextant._systems.containers.docker.times import SECOND, format_time, parse_events_end, parse_unix_time
 from sextant._systems.containers.runtime.probe import HostFeatures
 
@@ -29,7 +30,16 @@ _PING_HEADERS = [
     ("pragma", "no-cache"),
     ("swarm", "inactive"),
 ]
-_CGROUP_FEATURES = ("MemoryLimit", "CpuCfsPeriod", "CpuCfsQuota", "CPUShares", "CPUSet", "PidsLimit")
+_CGROUP_FEATURES = {
+    "MemoryLimit": "memory",
+    "CpuCfsPeriod": "cpu",
+    "CpuCfsQuota": "cpu",
+    "CPUShares": "cpu",
+    "CPUSet": "cpuset",
+    "PidsLimit": "pids",
+}
+"""The controller that each feature needs."""
+_WITHOUT_CGROUPS = "WARNING: Running in rootless-mode without cgroups. 'sextant doctor' says how to enable them."
 _USAGE_SECTIONS = {"image": "Images", "container": "Containers", "volume": "Volumes", "build-cache": "BuildCache"}
 
 
@@ -89,10 +99,10 @@ async def information(call: Call) -> Reply:
         "ExperimentalBuild": False,
         "LiveRestoreEnabled": True,
     }
-    return json_reply(engine | _describe_machine(daemon.context.findings))
+    return json_reply(engine | _describe_machine(daemon.context.findings, cgroup_controllers(daemon)))
 
 
-def _describe_machine(host: HostFeatures) -> JSONObject:
+def _describe_machine(host: HostFeatures, controllers: set[str]) -> JSONObject:
     limits = host.clamps
     protections = {
         "name=apparmor": limits.has_apparmor,
@@ -115,9 +125,10 @@ def _describe_machine(host: HostFeatures) -> JSONObject:
         "DriverStatus": [],
         "CgroupDriver": "cgroupfs" if limits.cgroup_version else "none",
         "CgroupVersion": str(limits.cgroup_version or ""),
-        **dict.fromkeys(_CGROUP_FEATURES, bool(limits.cgroup_version)),
+        **{feature: controller in controllers for feature, controller in _CGROUP_FEATURES.items()},
         "SwapLimit": limits.has_swap_limit,
         "SecurityOptions": [name for name, is_on in protections.items() if is_on],
+        "Warnings": [_WITHOUT_CGROUPS] if limits.is_rootless and not limits.cgroup_version else None,
     }
 
 

@@ -35,7 +35,7 @@ def fit(host_config: JSONObject, daemon: Daemon) -> list[str]:
     if not host_config["CgroupnsMode"]:
         host_config["CgroupnsMode"] = "private" if clamps.cgroup_version == 2 else "host"
     warnings = []
-    controllers = _controllers(daemon)
+    controllers = cgroup_controllers(daemon)
     for controller, unset in _LIMITS_BY_CONTROLLER.items():
         for key in () if controller in controllers else unset:
             if host_config[key]:
@@ -56,7 +56,8 @@ def _lowered_ulimits(host_config: JSONMapping) -> Iterator[str]:
                 yield f"Ulimit {entry['Name']} lowered to {capped.hard}: this node may not raise its hard limits."
 
 
-def _controllers(daemon: Daemon) -> set[str]:
+def cgroup_controllers(daemon: Daemon) -> set[str]:
+    """Return the controllers that limit this node's containers."""
     version = daemon.context.findings.clamps.cgroup_version
     controllers = set(daemon.context.cgroups.controllers if version else ())
     if "blkio" in controllers:

@@ -9,7 +9,8 @@ from sextant._shared.foundation import syscalls
 from sextant._shared.foundation.linux.cgroups import CgroupTree
 from sextant._shared.foundation.programs import ProgramError, find_program, run_program
 from sextant._systems.containers.runtime.config import RuntimeConfig
-from sextant._systems.containers.runtime.probe import HostFeatures, try_crun
+from sextant._systems.containers.runtime.crun.trial import try_crun
+from sextant._systems.containers.runtime.probe import HostFeatures
 
 OLDEST_CRUN: Final = (1, 8)
 """The first release that was compared with runc. Much older ones ignore mount options such as ``rro``."""

@@ -25,6 +25,8 @@ MASKED_PATHS = (
 )  # fmt: skip
 READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 _NAMESPACES = {"user": "user", "net": "network", "ipc": "ipc", "uts": "uts"}
+_CONTROLLERS = {"period": "cpu", "quota": "cpu", "shares": "cpu", "cpus": "cpuset", "mems": "cpuset"}
+"""The cgroup controller of each field of an OCI spec's ``cpu``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,8 @@ class HostLimits:
     has_apparmor: bool = False
     has_swap_limit: bool = False
     is_rootless: bool = False
+    withheld_controllers: frozenset[str] = frozenset()
+    """The cgroup controllers that are not delegated to a rootless node. Their limits are left out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +243,7 @@ def oci_resources(resources: dict[str, Any], clamps: HostLimits | None = None) -
     }
     if clamps is not None:
         memory["swap"] = (memory["swap"] or memory["limit"]) if clamps.has_swap_limit else 0
+        cpu = {key: value for key, value in cpu.items() if _CONTROLLERS[key] not in clamps.withheld_controllers}
     pages = [{"pageSize": h["pageSize"], "limit": int(h["limit"])} for h in resources.get("hugepageLimits") or []]
     document = {
         "cpu": {key: value for key, value in cpu.items() if value},

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from sextant._shared.foundation.linux.cgroups import UNLIMITED, CgroupTree, Limits
-from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 from sextant._shared.kube.kinds.containers import is_engine_pod
 from sextant._systems.kubernetes.node.pod.criconfig import CPU_PERIOD, PODS_CGROUP, cgroup_parent, quality_of_service
 from sextant._systems.kubernetes.node.pod.resources import pod_amounts
@@ -54,7 +53,7 @@ def _possible_paths(uid: str, pods_cgroup: str) -> list[str]:
 class PodCgroups:
     """The pod cgroup manager: creates and removes pod-level cgroups.
 
-    Without a cgroup tree (no root, or no cgroups), every call is a no-op.
+    Without a cgroup tree, every call is a no-op.
     """
 
     def __init__(self, tree: CgroupTree | None, pods_cgroup: str = PODS_CGROUP, pids_limit: int = UNLIMITED) -> None:
@@ -74,12 +73,12 @@ class PodCgroups:
         A rejected CPU or memory limit is only reported, since containers have their own.
 
         Raises:
-            OSError: the limit on processes was rejected. A rootless node sets no limits.
+            OSError: the limit on processes was rejected.
 
         """
         path = cgroup_parent(pod, self._pods_cgroup)
         self._limit(path, pod_limits(pod))
-        if self._tree is not None and self._pids_limit is not None and not is_in_user_namespace():
+        if self._tree is not None and self._pids_limit is not None:
             self._tree.set_limits(path, Limits(pids=self._pids_limit))
 
     def weigh_classes(self, pods: Iterable[Mapping[str, Any]]) -> None:
