@@ -30,12 +30,17 @@ def guest(request: pytest.FixtureRequest) -> Iterator[Guest]:
             guest.cut_power()
 
 
+def _place(item: pytest.Item) -> tuple[int, str, int]:
+    parameters = item.callspec.params
+    return ALL_PROFILES.index(parameters["guest"]), parameters.get("node", ""), item.location[1]
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Order these tests by profile and then as they are written, so that each guest boots once."""
+    """Order these tests by profile, by node and then as they are written, so that each guest and node starts once."""
     positions = [position for position, item in enumerate(items) if item.path.parent == Path(__file__).parent]
     own = [items[position] for position in positions]
-    own.sort(key=lambda item: (ALL_PROFILES.index(item.callspec.params["guest"]), item.location[1]))
+    own.sort(key=_place)
     for position, item in zip(positions, own, strict=True):
         items[position] = item
 

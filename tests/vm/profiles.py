@@ -14,6 +14,21 @@ from tests.vm.layers import BINFMT, HOST_ARCHITECTURE, Root, python_installation
 
 SETUP = Path(__file__).with_name("setup")
 QEMU = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
+RUNTIME_SUITES = (
+    *(
+        f"tests/integration/test_runtime_{name}.py"
+        for name in ("containers", "crun", "restart", "seccomp", "streaming")
+    ),
+    "tests/integration/test_containerd_tasks.py",
+)
+"""The integration tests that depend on the OCI runtime."""
+_RUNTIME_TESTS = (
+    "pyproject.toml",
+    "tests/conftest.py",
+    "tests/support/**/*.py",
+    "tests/integration/conftest.py",
+    *RUNTIME_SUITES,
+)
 
 
 @dataclass(frozen=True)
@@ -21,13 +36,14 @@ class Profile:
     """A machine.
 
     ``setups`` names the scripts in ``setup/`` that make it out of a stock Debian, and ``data`` those that run once
-    Sextant is installed.
+    Sextant is installed. With ``has_tests``, the runtime's integration tests are in ``/srv/checkout``.
     """
 
     name: str
     suite: str
     setups: tuple[str, ...] = ()
     data: tuple[str, ...] = ()
+    has_tests: bool = False
     architecture: str = "amd64"
     cpu: str = "Haswell-noTSX,erms=off,check=off"  # with ERMS, memory is copied a byte at a time
 
@@ -53,6 +69,9 @@ class Profile:
         files = {wheel.name: wheel.read_bytes(), **_read(ROOT.glob("examples/01-hello/**/*"))}
         installed = _with_setup(_with_setup(with_python, "dependencies", _requirements()), "install", files)
         installed = functools.reduce(_with_setup, self.data, installed)
+        if self.has_tests:
+            tests = _read(path for pattern in _RUNTIME_TESTS for path in ROOT.glob(pattern))
+            installed = _with_setup(installed, "checkout", tests)
         return functools.reduce(_with_setup, self.setups, stock).merged(installed)
 
     def _wheel(self, with_python: Root) -> Path:
@@ -73,8 +92,9 @@ ARM64 = Profile("arm64", "trixie", architecture="arm64", cpu="cortex-a72")
 PROFILES = (DEBIAN_13, FIREWALLD, WITHOUT_AVX2, UFW, ARM64)
 NFS_SERVER = Profile("nfs", "bookworm", ("nfs",))
 DOCKER = Profile("docker", "trixie", ("docker", "tools"))
-"""These two run only their own tests."""
-ALL_PROFILES = (*PROFILES, NFS_SERVER, DOCKER)
+RUNTIMES = Profile("runtimes", "trixie", data=("kubectl", "crun", "user-bus", "pytest"), has_tests=True)
+"""These three run only their own tests."""
+ALL_PROFILES = (*PROFILES, NFS_SERVER, DOCKER, RUNTIMES)
 
 
 def _script(name: str) -> str:

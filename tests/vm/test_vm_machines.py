@@ -255,9 +255,13 @@ def test_an_ordinary_user_runs_a_rootless_cluster(guest: Guest) -> None:
     guest.ok("sextant service uninstall; sextant down; sync")
     guest.cut_power()  # the modules that root's cluster has loaded are gone
     guest.boot()
-    guest.ok("sextant doctor", user="user")
+    report = guest.ok("sextant doctor", user="user")
     guest.ok("sextant up --detach", user="user")
-    assert "the node is rootless" in guest.ok("sextant status", user="user")
+    status = guest.ok("sextant status", user="user")
+    assert "the node is rootless" in status
+    has_bus = guest.run("test -S /run/user/$(id -u)/bus", user="user").code == 0
+    for text in (report, status):
+        assert ("limits of memory, CPU and processes have no effect" in text) != has_bus
     start_pods(guest, "user")
     assert len(call_through_service(guest, "user")) == 2
     assert_first_screen(guest, "user")
