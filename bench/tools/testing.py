@@ -3,6 +3,7 @@
 The envtest scenario needs Go and ``make peers``. Each figure is a median of rounds that follow one to warm up.
 """
 
+import json
 import os
 import shlex
 import statistics
@@ -11,13 +12,14 @@ import sys
 from collections.abc import Iterator
 
 from bench import Result, Scenario
-from bench._machine import CLOCK, scratch
+from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
 from bench._peers import program
 from tests.support import explored
 from tests.support.go_programs import built
 from tests.support.peers import PEERS
 
 ROUNDS = 5
+WORKLOADS = int(2000 * float(os.environ.get("SEXTANT_BENCH_SCALE") or 1))
 SEXTANT_TEST = (sys.executable, "-m", "sextant", "test")
 _ENVTEST_LABELS = {
     "command": "The whole of `sextant test --api-only -- true`, beside the originals' start by envtest",
@@ -54,6 +56,7 @@ def scenarios() -> list[Scenario]:
     return [
         Scenario("command", "seconds of 'sextant test -- true' with 1 and 100 nodes", command),
         Scenario("envtest", "seconds of envtest's start, against etcd and kube-apiserver", envtest, peers),
+        Scenario("workloads", "memory and CPU time for thousands of Deployments with Services", workloads),
         Scenario("explore", "seconds to explore a scenario in which the controller makes 20 writes", explore),
     ]
 
@@ -74,6 +77,36 @@ def command() -> Iterator[Result]:
         seconds = statistics.median(_timed(*prefix, "true")[0] for _ in range(ROUNDS))
         label = f"The whole of `sextant test --nodes {nodes} -- true`"
         yield Result(f"testing.nodes-{nodes}", seconds, "s", f"median of {ROUNDS}", label=label)
+
+
+def _workload(name: str) -> list[dict[str, object]]:
+    labels = {"app": name}
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "app", "image": "app:1"}]}}
+    deployment = {"selector": {"matchLabels": labels}, "template": pod}
+    service = {"selector": labels, "ports": [{"port": 80}]}
+    return [
+        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": service},
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": deployment},
+    ]
+
+
+def workloads() -> Iterator[Result]:
+    script = "sextant apply -f $0 >/dev/null; sextant test settle >&2; sextant get pods | grep -c Running; cat"
+    items = [item for number in range(WORKLOADS) for item in _workload(f"app-{number}")]
+    with scratch() as directory:
+        manifest = directory / "workloads.json"
+        manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+        argv = (*SEXTANT_TEST, "--nodes", "30", "--", "sh", "-c", script, str(manifest))
+        with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as cluster:
+            running = int(cluster.stdout.readline())
+            peak = peak_megabytes(cluster.pid)
+            seconds = cpu_of(cluster.pid)
+    if running != WORKLOADS:
+        raise RuntimeError(f"{running} of {WORKLOADS} pods were running")
+    subject = f"{WORKLOADS:,} Deployments with a Service each"
+    how = "the cluster's process, with 30 nodes, until all pods run"
+    yield Result("testing.workloads-memory", peak, "MB", how, label=f"Peak memory for {subject}")
+    yield Result("testing.workloads-cpu", seconds, "CPU s", how, label=f"CPU time for {subject}")
 
 
 def explore() -> Iterator[Result]:

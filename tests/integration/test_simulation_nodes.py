@@ -15,6 +15,7 @@ from sextant._systems.kubernetes.apiserver.webhooks.services import ServiceResol
 from sextant._tools.simulation.node_pool import UnknownNodeError
 from sextant._tools.simulation.nodes import NodeSpec, Taint
 from sextant._tools.simulation.outcomes import PodRule
+from sextant._tools.simulation.runtime import SimulatedRuntime
 from tests.support.simulation import by_name, condition, create, pod, simulated, warnings, workload
 
 
@@ -52,6 +53,20 @@ def demanding_pod(port, host_path):
     }
     inits = [{"name": "sidecar", "image": "a", "restartPolicy": "Always"}, {"name": "init", "image": "a"}]
     return pod("demanding", container=container, volumes=volumes, initContainers=inits, hostUsers=False)
+
+
+async def test_a_container_without_a_program_keeps_no_variables_of_services(monkeypatch):
+    async def note_variables(runtime, body):
+        variables.extend(entry["key"] for entry in body["config"]["envs"])
+        return await create_container(runtime, body)
+
+    variables = []
+    create_container = SimulatedRuntime._create
+    monkeypatch.setattr(SimulatedRuntime, "_create", note_variables)
+    async with simulated() as cluster:
+        await create(cluster, SERVICES, {"metadata": {"name": "shop"}, "spec": {"ports": [{"port": 80}]}})
+        await create(cluster, PODS, pod("web", container={"env": [{"name": "OWN", "value": "$(SHOP_PORT)"}]}))
+        assert (await ready(cluster), variables) == ({"web"}, ["OWN"])
 
 
 async def test_a_pod_runs_and_ends_without_touching_the_host(tmp_path):

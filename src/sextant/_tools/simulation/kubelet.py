@@ -160,6 +160,7 @@ class SimulatedKubelet:
             seccomp_root=directory / "seccomp",
             runtime_name=RUNTIME_NAME,
             is_simulated=True,
+            runs_programs=lambda _pod: False,
         )
 
     def _node(self) -> JSONObject:

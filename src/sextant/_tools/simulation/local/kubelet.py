@@ -68,7 +68,9 @@ class LocalKubelet(SimulatedKubelet):
 
     def _pod_services(self) -> PodServices:
         volumes = LocalVolumes(self._info.data_dir / "pods", self._is_local)
-        self._services = replace(super()._pod_services(), volumes=volumes, probe_clock=self._probe_clock)
+        self._services = replace(
+            super()._pod_services(), volumes=volumes, probe_clock=self._probe_clock, runs_programs=self._is_local
+        )
         return self._services
 
     def _is_local(self, pod: JSONMapping) -> bool:

@@ -89,6 +89,8 @@ class PodServices:
     freezer: Freezer | None = None
     is_simulated: bool = False
     """Whether containers have no processes. They then get no mounts, and an unchanged pod is not synced again."""
+    runs_programs: Callable[[JSONObject], bool] = field(default=lambda _pod: True, kw_only=True)
+    """Whether any process reads a pod's variables. If not, it gets none of the Services', which may be thousands."""
     probe_clock: Callable[[JSONObject], Clock | None] = lambda _pod: None
     """Returns the clock of a pod's probes, if it is not ``clock``."""
     other_host_ips: tuple[str, ...] = ()
@@ -216,6 +218,8 @@ class PodServices:
 
     def service_variables(self, pod: JSONObject) -> dict[str, str]:
         """Return the Service environment variables of the pod's namespace, always including the API server's."""
+        if not self.runs_programs(pod):
+            return {}
         is_wanted = pod["spec"].get("enableServiceLinks", True)
         namespace = pod["metadata"]["namespace"]
         chosen = []
