@@ -64,7 +64,9 @@ async def test_a_container_without_a_program_keeps_no_variables_of_services(monk
     create_container = SimulatedRuntime._create
     monkeypatch.setattr(SimulatedRuntime, "_create", note_variables)
     async with simulated() as cluster:
-        await create(cluster, SERVICES, {"metadata": {"name": "shop"}, "spec": {"ports": [{"port": 80}]}})
+        await create(
+            cluster, SERVICES, {"metadata": {"name": "shop", "namespace": "default"}, "spec": {"ports": [{"port": 80}]}}
+        )
         await create(cluster, PODS, pod("web", container={"env": [{"name": "OWN", "value": "$(SHOP_PORT)"}]}))
         assert (await ready(cluster), variables) == ({"web"}, ["OWN"])
 
