@@ -5,6 +5,7 @@ import io
 import os
 import random
 import tarfile
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -149,6 +150,23 @@ def test_a_deep_path_that_fits_is_restored(layout, archive, copy):
         assert (copy.root / name).read_text() == "deep"
     finally:
         remove_tree(copy.root)
+
+
+@pytest.mark.slow
+def test_the_memory_of_a_restore_does_not_grow_with_its_files(layout, tmp_path):
+    def peak_bytes(count):
+        for number in range(count):
+            (layout.root / TABLE).with_name(str(number)).touch()
+        backups.save(layout, archive := tmp_path / f"{count}.tar")
+        tracemalloc.start()
+        try:
+            backups.restore(Layout(tmp_path / str(count)), archive)
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    few = peak_bytes(2100)
+    assert peak_bytes(6100) - few < 4000 * 100
 
 
 def test_files_that_settings_name_are_included_or_named(layout, archive, copy, tmp_path, capsys):

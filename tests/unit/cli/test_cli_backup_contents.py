@@ -10,11 +10,11 @@ import tarfile
 
 import pytest
 
-from sextant._cluster.capture.tar_trees import add_changing
 from sextant._cluster.defaults import config_files
 from sextant._cluster.layout import Layout
 from sextant._cluster.supervision import backups
 from sextant._shared.foundation.files import mountinfo
+from tests.support.archives import archived
 
 
 @pytest.mark.parametrize(
@@ -144,10 +144,11 @@ def test_a_refused_attribute_is_a_warning(attributed, tmp_path, monkeypatch, cap
     assert warning in capsys.readouterr().err
 
 
-def test_an_attribute_whose_name_is_no_text_does_not_stop_a_backup(attributed, tmp_path, capsys):
+def test_an_attribute_whose_name_is_no_text_is_restored(attributed, tmp_path):
     os.setxattr(attributed.node / "volumes/pvc-1/plain", b"user.\xff", b"1")
     backups.save(attributed, tmp_path / "b.tar")
-    assert r"plain: the attribute 'user.\udcff' is not saved" in capsys.readouterr().err
+    backups.restore(new := Layout(tmp_path / "new"), tmp_path / "b.tar")
+    assert os.getxattr(new.node / "volumes/pvc-1/plain", b"user.\xff") == b"1"
 
 
 def linked(tmp_path, name):
@@ -208,16 +209,13 @@ def test_a_second_restore_empties_no_store_that_was_linked_since(tmp_path, monke
     assert (disk / "data").read_text() == "kept"
 
 
-def test_a_directory_that_turns_into_a_link_after_its_header_does_not_stop_a_backup(tmp_path):
+def test_a_directory_that_turns_into_a_link_before_it_is_entered_is_not_followed(tmp_path):
     (tmp_path / "volume/data").mkdir(parents=True)
     (tmp_path / "volume/a").touch()
 
-    def replace(member):
-        if member.name == "volume/data":
-            (tmp_path / member.name).rmdir()
-            (tmp_path / member.name).symlink_to(tmp_path)
-        return member
+    def replace(name):
+        if name == "volume/a":
+            (tmp_path / "volume/data").rmdir()
+            (tmp_path / "volume/data").symlink_to(tmp_path)
 
-    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-        add_changing(tar, tmp_path / "volume", "volume", replace)
-        assert tar.getnames() == ["volume", "volume/data", "volume/a"]
+    assert archived(tmp_path / "volume", "volume", replace).getnames() == ["volume", "volume/a"]

@@ -8,6 +8,7 @@ from io import BytesIO
 
 import pytest
 
+from sextant._cluster.capture import extracting
 from sextant._cluster.layout import Layout
 from sextant._cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
 from sextant._cluster.supervision import backups
@@ -165,17 +166,17 @@ def test_a_data_directory_has_one_spelling_without_links(cli, layout, tmp_path):
 @pytest.fixture
 def half(cli, layout, tmp_path, monkeypatch):
     """A restore of b.tar that got as far as the volume, beside a volume that was there before."""
-    found, write = Layout(tmp_path / "half"), tarfile.TarFile.makefile
+    found, write = Layout(tmp_path / "half"), extracting.write_data
     (found.node / "volumes" / "earlier").mkdir(parents=True)
 
-    def until_full(tar, member, path):
+    def until_full(file, member, parts):
         if member.name.endswith("/table"):
             raise OSError(errno.ENOSPC, "No space left on device")
-        write(tar, member, path)
+        write(file, member, parts)
 
     cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
     with monkeypatch.context() as patch:
-        patch.setattr(tarfile.TarFile, "makefile", until_full)
+        patch.setattr(extracting, "write_data", until_full)
         assert cli("restore", tmp_path / "b.tar", "--data-dir", found.root).code == 1
     return found
 

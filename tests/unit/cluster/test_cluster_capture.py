@@ -154,7 +154,7 @@ def test_a_write_to_a_dirty_page_is_saved_although_its_mapping_is_gone(site, kin
 
 
 def test_a_write_within_one_step_of_a_coarse_clock_is_saved(site, monkeypatch):
-    monkeypatch.setattr(ledger, "stamp_of", lambda status: str(status.st_ino))
+    monkeypatch.setattr(ledger, "stamp_of", lambda status: status.st_ino)
     monkeypatch.setattr(changes, "SETTLED_SECONDS", 3600)
     (site.volume / "db").write_text("old")
     site.before = lambda: (site.volume / "db").write_text("new")
@@ -162,18 +162,35 @@ def test_a_write_within_one_step_of_a_coarse_clock_is_saved(site, monkeypatch):
 
 
 def test_a_quiet_file_is_read_once_and_needs_no_local_room(site, monkeypatch):
-    def opened_file(found):
+    def open_file(found):
         opened.append(found.entry)
-        return really_opened_file(found)
+        return really_open_file(found)
 
     opened = []
-    really_opened_file = ledger.opened_file
-    monkeypatch.setattr(ledger, "opened_file", opened_file)
+    really_open_file = ledger.open_file
+    monkeypatch.setattr(ledger, "open_file", open_file)
     monkeypatch.setattr(ledger, "update_copy", None)
     monkeypatch.setattr(changes, "_reports_mapped_writes", lambda *_: True)
     (site.volume / "photo").write_text("pixels")
     assert site.captured() == site.moment
     assert opened == ["photo"]
+
+
+def test_a_freeze_reads_only_what_has_changed(site, monkeypatch):
+    def note_reads():
+        (site.volume / "logs/today").write_text("new")
+        describe = ledger.describe
+        monkeypatch.setattr(ledger, "describe", lambda found, *file: read.append(found) or describe(found, *file))
+
+    read = []
+    monkeypatch.setattr(changes, "_reports_mapped_writes", lambda *_: True)
+    for folder in ("logs", "photos"):
+        (site.volume / folder).mkdir()
+        (site.volume / folder / "today").write_text("old")
+        (site.volume / folder / "latest").symlink_to("today")
+    site.before = note_reads
+    assert site.captured("snapshot") == site.moment
+    assert [found.name for found in read] == ["node/volumes/pvc-1/logs/today"]
 
 
 def test_a_volume_that_an_outside_program_writes_is_named(site, monkeypatch, capsys):

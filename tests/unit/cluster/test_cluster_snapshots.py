@@ -17,7 +17,6 @@ from pathlib import Path
 import click
 import pytest
 
-from sextant._cluster import sparse_tar
 from sextant._cluster.capture import copying
 from sextant._cluster.layout import Layout
 from sextant._cluster.sdnotify import Notifier
@@ -33,6 +32,8 @@ from sextant._shared.foundation.clock import SystemClock
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.files.atomic import LockFile
 from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.formats.tar.entries import REGULAR, Entry
+from sextant._shared.foundation.formats.tar.writing import encode_head
 from sextant._shared.foundation.lifecycle import StandaloneHost
 from sextant._shared.images.content import ContentStore
 from sextant._shared.kube.apimachinery.meta import parse_rfc3339
@@ -625,14 +626,13 @@ def test_holes_take_no_room_in_a_backup(tmp_path, name):
 
 
 def test_a_sparse_member_of_over_8_gib_is_followed_by_the_next(tmp_path):
-    stored, big = 9 << 30, tarfile.TarInfo("big")
-    big.size = 20 << 30
+    stored = 9 << 30
+    big = Entry("big", REGULAR, size=stored, sparse=[(0, stored)], real_size=20 << 30)
     with (tmp_path / "big.tar").open("wb") as file:
-        file.write(sparse_tar._as_sparse(big, tarfile.BLOCKSIZE + stored).tobuf(tarfile.PAX_FORMAT))
-        file.write((b"2\n0\n%d\n%d\n0\n" % (stored, big.size)).ljust(tarfile.BLOCKSIZE, b"\0"))
+        file.write(encode_head(big))
         file.seek(stored, os.SEEK_CUR)
         file.write(tarfile.TarInfo("next").tobuf() + bytes(tarfile.RECORDSIZE))
     with tarfile.open(tmp_path / "big.tar") as tar:
-        assert [(member.name, member.size) for member in tar] == [("big", big.size), ("next", 0)]
+        assert [(member.name, member.size) for member in tar] == [("big", big.real_size), ("next", 0)]
     if "GNU tar" in subprocess.getoutput("tar --version"):
         assert subprocess.check_output(["tar", "-tf", tmp_path / "big.tar"]).split() == [b"big", b"next"]

@@ -9,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-import tarfile
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,7 +19,6 @@ from cryptography import x509
 
 from sextant._cluster import shutdown
 from sextant._cluster.addons.pipelines.controller import PipelinesConfig
-from sextant._cluster.capture.tar_trees import add_changing
 from sextant._cluster.defaults.config_files import ALERTS_FILE, write_default_retention
 from sextant._cluster.ha.certificates import EtcdPKI
 from sextant._cluster.ha.member import Member, save_member
@@ -52,6 +50,7 @@ from sextant._shared.wire.tls import ServerTLS
 from sextant._systems.kubernetes.apiserver.pki.cluster import ClockBehindError, ClusterPKI
 from sextant._tools.cli.main import cli
 from sextant._tools.testkit.ports import free_port
+from tests.support.archives import archived
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import Cluster
 from tests.support.demos import assert_shown
@@ -351,21 +350,20 @@ def test_a_running_cluster_is_backed_up_and_restored(tmp_path):
         second.stop()
 
 
-def test_files_may_shrink_and_vanish_during_a_backup(tmp_path):
-    def disturb(member):
-        if member.name.endswith("shrinks"):
-            (volume / "shrinks").write_text("1")
-            (volume / "goes").unlink()
-        return member
+def test_files_may_shrink_and_vanish_during_a_backup(tmp_path, monkeypatch):
+    def read_late(file, count, offset):
+        (volume / "shrinks").write_text("1")
+        (volume / "goes").unlink()
+        return pread(file, count, offset)
 
     (volume := tmp_path / "volumes/pvc-1").mkdir(parents=True)
     for name in ("shrinks", "goes"):
         (volume / name).write_text("123")
     (volume / "link").symlink_to(tmp_path)
-    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-        add_changing(tar, volume, "v", disturb)
-    with tarfile.open(tmp_path / "backup.tar") as tar:
-        assert (tar.getnames(), tar.extractfile("v/shrinks").read()) == (["v", "v/shrinks", "v/link"], b"1\0\0")
+    pread = os.pread
+    monkeypatch.setattr(os, "pread", read_late)
+    tar = archived(volume, "v")
+    assert (tar.getnames(), tar.extractfile("v/shrinks").read()) == (["v", "v/shrinks", "v/link"], b"1\0\0")
 
 
 async def back_up_if_due(layout, schedule, hours=0):

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import tarfile
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,7 +12,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant._cluster.capture.tar_trees import add_changing
 from sextant._cluster.layout import Layout
 from sextant._cluster.sdnotify import DUMP_SIGNAL
 from sextant._cluster.settings import ClusterSettings, save_settings
@@ -24,7 +22,7 @@ from sextant._shared.foundation.clock import VirtualClock
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.files import scratch
 from sextant._shared.foundation.files.trees import remove_tree
-from tests.support.archives import write_earlier_archive
+from tests.support.archives import archived, write_earlier_archive
 
 
 class CountingClock(VirtualClock):
@@ -158,19 +156,15 @@ async def test_a_failed_backup_is_retried_within_its_interval(tmp_path, monkeypa
 
 
 def test_a_backup_restores_although_the_first_name_of_a_hard_link_vanished(tmp_path):
-    def delete_first(member):
-        if member.name == "volume/c":
+    def delete_first(name):
+        if name == "volume/c":
             (volume / "c").unlink()
-            (volume / "c").stat()  # as reading its extended attributes does
-        return member
 
     (volume := tmp_path / "volume").mkdir()
     (volume / "a").write_text("rows")
     for name in "bc":
         (volume / name).hardlink_to(volume / "a")
-    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-        add_changing(tar, volume, "volume", delete_first)
-    with tarfile.open(tmp_path / "backup.tar") as tar:
+    with archived(volume, "volume", delete_first) as tar:
         assert [tar.extractfile(f"volume/{name}").read() for name in "ab"] == [b"rows", b"rows"]
         assert tar.getmember("volume/a").linkname == "volume/b"
 
@@ -207,9 +201,7 @@ def test_a_volume_of_any_depth_is_archived(tmp_path):
     for _ in range(1100):
         (deepest := deepest / "d").mkdir()
     try:
-        with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-            add_changing(tar, volume, "v", None)
-            assert tar.getnames()[-1] == "v" + "/d" * 1100
+        assert archived(volume, "v").getnames()[-1] == "v" + "/d" * 1100
     finally:
         remove_tree(volume)
 
@@ -217,16 +209,14 @@ def test_a_volume_of_any_depth_is_archived(tmp_path):
 @pytest.mark.parametrize(("moved", "rest"), [(["b/z"], ["v/b/a", "v/a"]), (["b/z", "b"], ["v/a"])])
 def test_a_backup_stays_in_its_volume_when_directories_are_moved_out(tmp_path, moved, rest):
     def move(member):
-        for name in moved if member.name == "v/b/z/file" else ():
+        for name in moved if member == "v/b/z/file" else ():
             (volume / name).rename(tmp_path / Path(name).name)
-        return member
 
     ((volume := tmp_path / "volume") / "b/z").mkdir(parents=True)
-    for name in ("a", "b/a", "b/z/file"):
-        (volume / name).touch()
-    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-        add_changing(tar, volume, "v", move)
-        assert tar.getnames() == ["v", "v/b", "v/b/z", "v/b/z/file", *rest]
+    for name in ("a", "b/a"):
+        (volume / name).mkdir()
+    (volume / "b/z/file").touch()
+    assert archived(volume, "v", move).getnames() == ["v", "v/b", "v/b/z", "v/b/z/file", *rest]
 
 
 async def test_an_unverified_encrypted_archive_does_not_stand_for_older_ones(tmp_path, monkeypatch):

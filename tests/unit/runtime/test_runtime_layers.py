@@ -21,12 +21,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sextant._cluster.rootless.support import can_make_namespaces
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._systems.containers.runtime.errors import ImageError
 from sextant._systems.containers.runtime.unpack import inroot
 from sextant._systems.containers.runtime.unpack.layer import OPAQUE_XATTR, LayerApplier, UnpackLimits
 from sextant._systems.containers.runtime.unpack.merge import adopt_directories, merge_layers
 from sextant._systems.containers.runtime.unpack.stream import decompress
-from sextant._systems.containers.runtime.unpack.tar import ByteSource, TarReader
 from sextant._systems.containers.runtime.unpack.worker import unpack_layer
 
 pytestmark = pytest.mark.root

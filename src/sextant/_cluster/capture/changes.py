@@ -17,16 +17,22 @@ from sextant._shared.foundation.syscalls import write_back
 
 SETTLED_SECONDS = 3.0
 """Longer than a step of any file system's clock."""
+_CLOCK = SystemClock()
 
 
-def stamp_of(status: os.stat_result) -> str:
-    """Return what a change to a file alters. No program can set the ctime."""
-    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
+def stamp_of(status: os.stat_result) -> int:
+    """Return a hash of what a change to a file alters. No program can set the ctime."""
+    return hash((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
 
 
 def age_of(status: os.stat_result) -> float:
     """Return the seconds between a file's last change and now. The clock may have been set back since."""
-    return abs(SystemClock().now() - status.st_ctime)
+    return abs(_CLOCK.now() - status.st_ctime)
+
+
+def is_settled(status: os.stat_result) -> bool:
+    """Whether a change from now on would get another ctime."""
+    return age_of(status) >= SETTLED_SECONDS
 
 
 class ChangeDetector:
@@ -37,7 +43,7 @@ class ChangeDetector:
 
     def arm(self, file: int, status: os.stat_result, directory: int) -> bool:
         """Return whether every later write will alter the stamp of ``status``. Call it before reading the file."""
-        if age_of(status) < SETTLED_SECONDS:
+        if not is_settled(status):
             return False
         if status.st_dev not in self._is_reliable:
             self._is_reliable[status.st_dev] = _reports_mapped_writes(directory, status.st_dev)

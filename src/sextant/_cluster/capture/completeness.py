@@ -3,7 +3,6 @@
 import os
 import posixpath
 import shutil
-import tarfile
 from pathlib import Path
 
 from cryptography import x509
@@ -13,6 +12,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from sextant._cluster.capture.errors import BackupError
 from sextant._cluster.keys import essentials
 from sextant._cluster.layout import Layout
+from sextant._shared.foundation.formats.tar.entries import HARDLINK, REGULAR, SYMLINK, Entry
 from sextant._shared.foundation.reporting import report_warning
 
 _KEY_FOLDERS = ("pki/", "mesh/")
@@ -63,14 +63,14 @@ class Excerpt:
         self._copies: dict[str, Path] = {}
         self._links: dict[str, str] = {}
 
-    def place_for(self, member: tarfile.TarInfo) -> Path | None:
+    def place_for(self, member: Entry) -> Path | None:
         """Note a member, and return the path to copy its data to, if that is needed."""
         if not (member.name in essentials.CONSULTED or member.name.startswith(_KEY_FOLDERS)):
             return None
-        if member.issym() or member.islnk():
-            base = posixpath.dirname(member.name) if member.issym() else ""
-            self._links[member.name] = os.path.normpath(posixpath.join(base, member.linkname))
-        elif member.isfile() and member.size <= _LARGEST_BYTES:
+        if member.kind in (SYMLINK, HARDLINK):
+            base = posixpath.dirname(member.name) if member.kind == SYMLINK else ""
+            self._links[member.name] = os.path.normpath(posixpath.join(base, member.link))
+        elif member.kind == REGULAR and member.size <= _LARGEST_BYTES:
             return self._copies.setdefault(member.name, self._scratch / str(len(self._copies)))
         return None
 

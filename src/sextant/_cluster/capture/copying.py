@@ -185,13 +185,18 @@ def _attribute_names(descriptor: int) -> list[str]:
         return []
 
 
-def update_copy(source: int, copy: Path, floor: int) -> None:
-    """Make ``copy`` equal to an open file, writing only what differs. Raises ENOSPC as ``copy_tree`` does."""
+def update_copy(source: int, copy: str, floor: int) -> int:
+    """Make ``copy`` equal to an open file, writing only what differs, and return its size.
+
+    Raises ENOSPC as ``copy_tree`` does.
+    """
+    size = os.fstat(source).st_size
     target = os.open(copy, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        _copy_data(source, target, os.fstat(source).st_size, floor)
+        _copy_data(source, target, size, floor)
     finally:
         os.close(target)
+    return size
 
 
 def _copy_data(source: int, target: int, size: int, floor: int) -> None:

@@ -1,176 +1,183 @@
 """Extracting a checked archive. No member leads out of the target directory."""
 
-import collections
+import contextlib
 import hashlib
+import itertools
 import os
 import stat
-import tarfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import cast
 
 from sextant._cluster.capture import xattrs
+from sextant._cluster.capture.boundary import Boundary
 from sextant._cluster.capture.errors import BackupError
-from sextant._cluster.capture.index import INDEX, LONGEST_PATH
-from sextant._cluster.capture.manifest import MANIFEST
-from sextant._cluster.capture.tar_trees import IN_VOLUMES, is_volume
-from sextant._shared.foundation.files.inventory import is_empty
+from sextant._cluster.capture.members import FILE_TYPES
+from sextant._cluster.capture.reading import Archive
+from sextant._cluster.capture.spool import Member
+from sextant._cluster.capture.tar_trees import IN_VOLUMES
+from sextant._shared.foundation.formats.tar.entries import DIRECTORY, HARDLINK, REGULAR, SYMLINK, Entry
+from sextant._shared.foundation.formats.tar.extracting import write_data
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._shared.foundation.reporting import report_warning
 
 IMAGE_BLOBS = "runtime/content/blobs/sha256"
-_OF_METRICS = ("metrics/log", "metrics/blocks", "metrics/wal")
-_BLOCK_BYTES = 4096
-_DISK_DEPTH = 5
-"""The deepest place for a disk is ``nodes/NUMBER/node/volumes/NAME``."""
+_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 
-def extract(tar: tarfile.TarFile, root: Path, archive: Path, disks: Mapping[Path, Path] | None = None) -> None:
-    """Extract all members but the manifest into ``root``, and check the blobs of images against their digests.
+def extract(archive: Archive, root: Path, disks: Mapping[Path, Path] | None = None) -> None:
+    """Extract all members into ``root``, and check the blobs of images against their digests.
 
     ``disks`` maps the user's links in ``root``, through which members may lead out of it, to their targets.
     """
-    tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
-    tar.errorlevel = 2
-    disks = disks or {}
-    members = [member for member in tar if member.name not in (MANIFEST, INDEX)]
-    links: set[Path] = set()
-    for member in members:
-        require_inside(root, member, archive, disks)
-        path = (root / member.name).parent.resolve() / Path(member.name).name
-        if path in links:  # tarfile follows it
-            raise BackupError(f"{archive}: {member.name!r} has the name of an earlier link")
-        if path in disks and not member.isdir():
-            raise BackupError(f"{archive}: {member.name!r} would replace the link {path}")
-        _make_parents(path)
-        if member.isfile() and path.is_symlink():  # the user's, which tarfile would write through
-            path.unlink()
-        if member.isfile() and not path.exists():
-            path.touch(0o600)
-        tar.extract(member, root, set_attrs=False)
-        if (member.issym() or member.islnk()) and path.is_symlink():
-            links.add(path)
-        if Path(member.name).parent == Path(IMAGE_BLOBS):
-            _require_digest(root, member, archive)
-    _set_all_attributes(members, root, archive, disks)
+    _Extraction(archive, root, disks or {}).run()
 
 
-def _make_parents(path: Path) -> None:
-    """Make the directories above ``path`` without recursion. A file may precede them in its archive."""
-    absent = []
-    while not path.parent.exists():
-        path = path.parent
-        absent.append(path)
-    for directory in reversed(absent):
-        directory.mkdir(0o700)
+def _folder_of(member: Member) -> str:
+    return member.entry.name.rpartition("/")[0]
 
 
-def _set_all_attributes(members: list[tarfile.TarInfo], root: Path, archive: Path, disks: Mapping[Path, Path]) -> None:
-    """Set attributes, contents before their directory: its mode may shut this user out."""
-    disowned = []
-    for member in sorted(members, key=lambda member: member.name, reverse=True):
-        if not member.islnk():  # the file's first name has them
-            require_inside(root, member, archive, disks)
-            path = disks.get(root / member.name, root / member.name)
-            if not _set_attributes(path, member):
-                disowned.append(member)
-    if disowned:
-        example = disowned[0]
-        report_warning(
-            f"the owners of {len(disowned)} files cannot be set, such as {example.uid}:{example.gid} for "
-            f"{example.name!r}, so pods may be unable to use them: restore as root, on a file system with owners"
+class _Extraction:
+    """Members are created through a descriptor of their folder, so a path is resolved once for all its neighbours."""
+
+    def __init__(self, archive: Archive, root: Path, disks: Mapping[Path, Path]) -> None:
+        self._archive = archive
+        self._root = root
+        self._disks = disks
+        self._boundary = Boundary(root, archive.path, disks)
+        self._disowned = 0
+        self._first_disowned: Entry | None = None
+
+    def run(self) -> None:
+        source = self._archive.data()
+        for folder, members in itertools.groupby(self._archive.members(), _folder_of):
+            self._fill(folder, members, source)
+        for member in self._archive.directories_in_reverse():  # contents first: a mode may shut this user out
+            self._finish_directory(member.entry)
+        if example := self._first_disowned:
+            report_warning(
+                f"the owners of {self._disowned} files cannot be set, such as {example.uid}:{example.gid} for "
+                f"{example.name!r}, so pods may be unable to use them: restore as root, on a file system with owners"
+            )
+
+    def _fill(self, folder: str, members: Iterable[Member], source: ByteSource) -> None:
+        with contextlib.ExitStack() as stack:
+            parent = None
+            for member in members:
+                self._boundary.require_plain(member.entry)
+                if parent is None:
+                    parent = _open_or_make(self._boundary.resolve_folder(member.entry.name))
+                    stack.callback(os.close, parent)
+                source.skip(member.offset - source.position)
+                try:
+                    self._place(member, parent, source)
+                except OSError as error:
+                    error.filename, error.filename2 = str(self._root / member.entry.name), None
+                    raise
+                if folder == IMAGE_BLOBS:
+                    self._require_digest(member.entry)
+
+    def _place(self, member: Member, parent: int, source: ByteSource) -> None:
+        base = member.entry.name.rpartition("/")[2]
+        try:
+            self._create(member.entry, parent, base, source)
+        except FileExistsError:
+            if self._make_way(member, parent, base):
+                self._create(member.entry, parent, base, source)
+
+    def _create(self, entry: Entry, parent: int, base: str, source: ByteSource) -> None:
+        """Create an entry, without following a link. Raises ``FileExistsError`` before any data is read."""
+        if entry.kind == REGULAR:
+            file = os.open(base, _NEW_FILE, 0o600, dir_fd=parent)
+            try:
+                write_data(file, entry, source.parts)
+                self._set_attributes(file, entry)
+            finally:
+                os.close(file)
+        elif entry.kind == DIRECTORY:
+            os.mkdir(base, 0o700, dir_fd=parent)
+        elif entry.kind == HARDLINK:  # the file's first name has set the attributes
+            os.link(self._boundary.resolve_link(entry), base, dst_dir_fd=parent, follow_symlinks=False)
+        elif entry.kind in FILE_TYPES:
+            if entry.kind == SYMLINK:
+                os.symlink(entry.link, base, dir_fd=parent)
+            else:
+                os.mknod(base, FILE_TYPES[entry.kind] | 0o600, os.makedev(*entry.device), dir_fd=parent)
+            self._set_attributes(f"/proc/self/fd/{parent}/{base}", entry)
+        else:
+            raise BackupError(f"{self._archive.path}: {entry.name!r} has the unknown type {entry.kind!r}")
+
+    def _make_way(self, member: Member, parent: int, base: str) -> bool:
+        """Delete what has a member's name, and return True. For a directory that may stay, return False."""
+        entry = member.entry
+        path = self._boundary.resolve_folder(entry.name) / base
+        if path in self._disks:
+            if entry.kind != DIRECTORY:
+                raise BackupError(f"{self._archive.path}: {entry.name!r} would replace the link {path}")
+            return False
+        status = os.lstat(base, dir_fd=parent)
+        if stat.S_ISLNK(status.st_mode) and self._was_extracted(status, member.number):
+            raise BackupError(f"{self._archive.path}: {entry.name!r} has the name of an earlier link")
+        if entry.kind == DIRECTORY and path.is_dir():
+            return False
+        os.unlink(base, dir_fd=parent)
+        return True
+
+    def _was_extracted(self, link: os.stat_result, before: int) -> bool:
+        """Whether a symbolic link is one of the members before the number ``before``, rather than the user's."""
+        earlier = itertools.takewhile(lambda member: member.number < before, self._archive.members())
+        paths = (self._root / member.entry.name for member in earlier if member.entry.kind == SYMLINK)
+        return any(os.path.samestat(path.lstat(), link) for path in paths)
+
+    def _finish_directory(self, entry: Entry) -> None:
+        path = self._boundary.resolve_folder(entry.name) / entry.name.rpartition("/")[2]
+        path = self._disks.get(path, path)
+        if not path.is_symlink():  # the user's, within the data directory
+            self._set_attributes(str(path), entry)
+
+    def _set_attributes(self, place: int | str, entry: Entry) -> None:
+        """Set the owner, extended attributes, mode and time of an open file or a path."""
+        is_open = isinstance(place, int)
+        mode = entry.mode
+        if in_volumes := IN_VOLUMES.match(entry.name):  # the cluster's own files are its new owner's
+            is_folder_of_volumes = in_volumes.end() == len(entry.name)
+            if not (is_folder_of_volumes or self._set_owner(place, entry)):  # first: it drops capabilities
+                mode &= ~(stat.S_ISUID | stat.S_ISGID)
+            if entry.xattrs:
+                xattrs.restore(place, entry.xattrs, f"{self._root}/{entry.name}")
+        try:
+            if entry.kind != SYMLINK:
+                os.chmod(place, mode)  # noqa: PTH101 - or a descriptor
+            os.utime(place, ns=(entry.mtime_ns, entry.mtime_ns), follow_symlinks=is_open)
+        except (PermissionError, OverflowError, ValueError) as error:
+            report_warning(f"the mode or time of {entry.name!r} is not restored: {error}")
+
+    def _set_owner(self, place: int | str, entry: Entry) -> bool:
+        try:
+            os.chown(place, entry.uid, entry.gid, follow_symlinks=isinstance(place, int))
+        except OSError, OverflowError:
+            self._disowned += 1
+            self._first_disowned = self._first_disowned or entry
+            return False
+        return True
+
+    def _require_digest(self, entry: Entry) -> None:
+        path = self._root / entry.name
+        if entry.kind == REGULAR:
+            with path.open("rb") as file:
+                if hashlib.file_digest(file, "sha256").hexdigest() == path.name:
+                    return
+        raise BackupError(
+            f"{self._archive.path} is damaged: {entry.name!r} does not have the digest that it is named by"
         )
 
 
-def _set_attributes(path: Path, member: tarfile.TarInfo) -> bool:
-    """Set a member's owner, extended attributes, mode and time. Return False if its owner was refused."""
-    has_owner = True
-    if IN_VOLUMES.match(str(Path(member.name).parent)):  # the cluster's own files are its new owner's
-        try:
-            os.chown(path, member.uid, member.gid, follow_symlinks=False)  # first: it drops capabilities
-        except OSError, OverflowError:
-            has_owner = False
-    if IN_VOLUMES.match(member.name):
-        xattrs.apply(path, member.pax_headers)
-    try:
-        if not path.is_symlink():
-            path.chmod(member.mode if has_owner else member.mode & ~(stat.S_ISUID | stat.S_ISGID))
-        os.utime(path, (member.mtime, member.mtime), follow_symlinks=False)
-    except (PermissionError, OverflowError, ValueError) as error:
-        report_warning(f"the mode or time of {member.name!r} is not restored: {error}")
-    return has_owner
-
-
-def drop_linked_volumes(tar: tarfile.TarFile) -> list[str]:
-    """Leave out the volumes that an earlier release saved as links, and return their names.
-
-    In a copy of the cluster, they would lead to the original's data.
-    """
-    links = [member for member in tar.getmembers() if member.issym() and is_volume(member.name)]
-    for link in links:
-        tar.getmembers().remove(link)
-        report_warning(f"{link.name!r} was saved as a link, without its data: copy {link.linkname!r} to its place")
-    return [link.name for link in links]
-
-
-def unpacked_bytes(member: tarfile.TarInfo) -> int:
-    """Return a member's disk usage, in whole blocks and without its holes."""
-    extents = cast("list[tuple[int, int]] | None", member.sparse) or [(0, member.size)]
-    return sum(length // _BLOCK_BYTES + 1 for _, length in extents) * _BLOCK_BYTES
-
-
-def require_no_data_at(members: Iterable[tarfile.TarInfo], root: Path) -> None:
-    """Raise if a volume or the metrics have outlived the store. No database survives files of two moments."""
-    for member in members:
-        if member.isdir() and (is_volume(member.name) or member.name in _OF_METRICS):
-            path = root / member.name
-            if path.is_dir() and not is_empty(path):
-                raise BackupError(
-                    f"nothing is restored: {path} has data, which may be newer than the backup's: "
-                    f"move the contents of {path.parent} elsewhere, and put back afterwards what you want to keep"
-                )
-
-
-def require_room_for(members: Iterable[tarfile.TarInfo], root: Path, archive: Path) -> None:
-    """Raise unless each file system at or below ``root`` has the bytes and inodes for the members that go there."""
-    places: dict[int, Path] = {}
-    sizes: collections.Counter[int] = collections.Counter()
-    inodes: collections.Counter[int] = collections.Counter()
-    for member in members:
-        top = root.joinpath(*Path(member.name).parts[:_DISK_DEPTH])
-        place = next(filter(Path.is_dir, (top, *top.parents)))
-        device = place.stat().st_dev
-        places.setdefault(device, place)
-        if not member.islnk():
-            sizes[device] += unpacked_bytes(member)
-            inodes[device] += 1
-    for device, place in places.items():
-        disk = os.statvfs(place)
-        free = disk.f_bavail * disk.f_frsize
-        if disk.f_blocks and free < sizes[device]:
-            lack = f"{(sizes[device] >> 20) + 1} MiB, and the disk of {place} has {free >> 20} MiB free"
-        elif disk.f_files and disk.f_favail < inodes[device]:
-            lack = f"{inodes[device]} inodes, and the disk of {place} has {disk.f_favail} free"
-        else:
-            continue
-        raise BackupError(f"nothing is restored: {archive} needs {lack}")
-
-
-def _require_digest(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
-    if member.isfile():
-        with (root / member.name).open("rb") as file:
-            if hashlib.file_digest(file, "sha256").hexdigest() == Path(member.name).name:
-                return
-    raise BackupError(f"{archive} is damaged: {member.name!r} does not have the digest that it is named by")
-
-
-def require_inside(
-    root: Path, member: tarfile.TarInfo, archive: Path, disks: Mapping[Path, Path] | None = None
-) -> None:
-    """Reject a member that would escape ``root`` and the targets of ``disks``, by its name or through a link."""
-    allowed = [root.resolve(), *(disks or {}).values()]
-    target = root / member.name
-    if len(os.fsencode(target)) > LONGEST_PATH:
-        raise BackupError(f"{archive}: the path of {member.name[:100]!r}... would have over {LONGEST_PATH} bytes")
-    names = [target.parent.resolve(), *([(root / member.linkname).resolve()] if member.islnk() else [])]
-    if ".." in Path(member.name).parts or not all(any(map(name.is_relative_to, allowed)) for name in names):
-        raise BackupError(f"{archive}: {member.name!r} leads out of the data directory")
+def _open_or_make(directory: Path) -> int:
+    """Open a directory, and make it and its parents if need be, without recursion. A file may precede them."""
+    absent = []
+    path = directory
+    while not path.exists():
+        absent.append(path)
+        path = path.parent
+    for path in reversed(absent):
+        path.mkdir(0o700)
+    return os.open(directory, os.O_PATH | os.O_DIRECTORY)

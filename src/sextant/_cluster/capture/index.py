@@ -4,21 +4,27 @@ Each member's checksum covers all of its blocks, so its name, owner and attribut
 """
 
 import os
-import tarfile
-from collections.abc import Callable
-from typing import IO, Any, cast
+from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 import xxhash
 
 from sextant._cluster.capture.errors import BackupError
-from sextant._cluster.sparse_tar import add_file
+from sextant._cluster.capture.members import BUFFER_BYTES, file_blocks
+from sextant._shared.foundation.formats.tar.entries import Entry
+from sextant._shared.foundation.formats.tar.source import ByteSource
+from sextant._shared.foundation.formats.tar.writing import (
+    END_OF_ARCHIVE,
+    RECORD,
+    encode_global_record,
+    encode_head,
+    padding,
+)
 
 INDEX = "run/archive-index.json"
 CHECKSUM_BYTES = 8
-BUFFER_BYTES = 1 << 18
 LONGEST_PATH = 4095
-_LARGEST_READ = 1 << 26
+_LONGEST_CHARACTER = 4
 
 
 class Index(msgspec.Struct):
@@ -53,97 +59,91 @@ def decode_index(data: bytes) -> Index:
     return msgspec.json.decode(sealed.index, type=Index)
 
 
-class _Summing:
-    def __init__(self) -> None:
-        self._position = 0
-        self._sum = xxhash.xxh3_64()
+def is_longer_than(name: str, limit: int) -> bool:
+    """Whether a name has over ``limit`` bytes."""
+    return len(name) * _LONGEST_CHARACTER > limit and len(os.fsencode(name)) > limit
 
-    def tell(self) -> int:
-        return self._position
+
+def checksum_of(blocks: Iterable[bytes]) -> bytes:
+    checksum = xxhash.xxh3_64()
+    for block in blocks:
+        checksum.update(block)
+    return checksum.digest()
+
+
+class SummingSource(ByteSource):
+    """Sums every byte that is read or skipped."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        super().__init__(pieces)
+        self._sum = xxhash.xxh3_64()
+        self._summed = 0
 
     def cut(self) -> bytes:
         """Return the checksum of the bytes since the last cut."""
+        self._catch_up()
         checksum = self._sum.digest()
         self._sum.reset()
         return checksum
 
-    def _count(self, data: bytes) -> None:
-        self._sum.update(data)
-        self._position += len(data)
+    def _take_next_piece(self) -> bool:
+        self._catch_up()
+        return super()._take_next_piece()
+
+    def _catch_up(self) -> None:
+        self._sum.update(self._piece[self._summed - self._passed : self._offset])
+        self._summed = self._passed + self._offset
 
 
-class _SummingWriter(_Summing):
-    def __init__(self, write: Callable[[bytes], object]) -> None:
-        super().__init__()
+class IndexedTar:
+    """A tar archive that is passed to ``write`` in large pieces, and that collects the checksums for its ``index``."""
+
+    def __init__(self, write: Callable[[bytearray], object], longest_name: int = LONGEST_PATH) -> None:
         self._write = write
-
-    def write(self, data: bytes) -> None:
-        self._count(data)
-        self._write(data)
-
-
-class SummingReader(_Summing):
-    """A file for ``tarfile`` that reads what it is told to skip. So it sums every byte, and ``file`` may be a pipe."""
-
-    def __init__(self, file: IO[bytes]) -> None:
-        super().__init__()
-        self._file = file
-
-    def read(self, size: int) -> bytes:
-        if not 0 <= size <= _LARGEST_READ:  # tarfile reads an extended header at once
-            raise tarfile.ReadError(f"a header has {size} bytes")
-        data = self._file.read(size)
-        self._count(data)
-        return data
-
-    def seekable(self) -> bool:
-        return True
-
-    def seek(self, position: int) -> None:
-        if position < self._position:
-            raise tarfile.ReadError("its members overlap")
-        while self._position < position:
-            if not self.read(min(position - self._position, BUFFER_BYTES)):
-                raise EOFError("it ends inside a member")
-
-
-class IndexedTar(tarfile.TarFile):
-    """A tar archive that is passed to ``write``, and that collects the checksums for its ``index``."""
-
-    def __init__(self, write: Callable[[bytes], object], pax_headers: dict[str, str] | None = None) -> None:
-        self._writer = _SummingWriter(write)
-        super().__init__(None, "w", cast("Any", self._writer), pax_headers=pax_headers, copybufsize=BUFFER_BYTES)
+        self._longest_name = longest_name
+        self._unwritten = bytearray()
+        self._written = 0
+        self._sum = xxhash.xxh3_64()
         self.index = Index()
         self.checksums = bytearray()
-        self.keeps_members = True
-        self.longest_name = LONGEST_PATH
 
     @property
     def count(self) -> int:
         return len(self.checksums) // CHECKSUM_BYTES
 
-    @property
-    def last_checksum(self) -> bytes:
-        return bytes(self.checksums[-CHECKSUM_BYTES:])
+    def add_global_record(self, keyword: str, value: str) -> None:
+        self._append([encode_global_record(keyword, value)])
 
-    def addfile(self, tarinfo: tarfile.TarInfo, fileobj: Any = None) -> None:
-        name = tarinfo.pax_headers.get("GNU.sparse.name", tarinfo.name)
-        if len(os.fsencode(name)) > self.longest_name:
+    def add(self, entry: Entry, data: bytes = b"") -> None:
+        """Add a member that has no data, or the given bytes."""
+        self._add_member(entry.name, [encode_head(entry), data, padding(len(data))])
+
+    def add_file(self, entry: Entry, file: int) -> bytes:
+        """Add an open file, and return its member's checksum."""
+        return self._add_member(entry.name, file_blocks(entry, file))
+
+    def finish(self) -> None:
+        self._unwritten += END_OF_ARCHIVE
+        self._unwritten += bytes(-(self._written + len(self._unwritten)) % RECORD)
+        self._flush()
+
+    def _add_member(self, name: str, blocks: Iterable[bytes]) -> bytes:
+        if is_longer_than(name, self._longest_name):
             raise BackupError(f"{name[:100]!r}... could not be restored: its path has over {LONGEST_PATH} bytes")
-        super().addfile(tarinfo, fileobj)
-        self.checksums += self._writer.cut()
-        if not self.keeps_members:
-            forget_members(self)
+        self._append(blocks)
+        checksum = self._sum.digest()
+        self._sum.reset()
+        self.checksums += checksum
+        return checksum
 
+    def _append(self, blocks: Iterable[bytes]) -> None:
+        for block in blocks:
+            self._sum.update(block)
+            self._unwritten += block
+            if len(self._unwritten) >= BUFFER_BYTES:
+                self._flush()
 
-def forget_members(tar: Any) -> None:
-    """Empty the tables in which a ``TarFile`` keeps something of every member."""
-    tar.members.clear()
-    tar.inodes.clear()
-
-
-def checksum_of(header: tarfile.TarInfo, file: int) -> bytes:
-    """Return the checksum that an open file would have as a member."""
-    tar = IndexedTar(lambda _data: None)
-    add_file(tar, header, file)
-    return tar.last_checksum
+    def _flush(self) -> None:
+        self._write(self._unwritten)
+        self._written += len(self._unwritten)
+        self._unwritten = bytearray()

@@ -16,7 +16,7 @@ import msgspec
 
 from sextant._cluster.capture.disks import volume_places
 from sextant._cluster.capture.errors import BackupError
-from sextant._cluster.capture.walking import Found, LeftOut
+from sextant._cluster.capture.walking import LeftOut
 from sextant._cluster.invocation import to_type
 from sextant._cluster.layout import Layout
 from sextant._cluster.stores import STORES
@@ -193,11 +193,13 @@ def _unmounted_above(directory: Path) -> set[Path]:
 def own_archives(layout: Layout, unfinished: os.stat_result | None) -> LeftOut:
     """Return a test for this cluster's earlier archives and the one being written. No name decides it."""
     stamps = {archive.stamp for one in _read(layout).destinations.values() for archive in one.archives}
+    inodes = {stamp.partition(" ")[0] for stamp in stamps}
+    suspects = {int(inode) for inode in inodes if inode.isdecimal()} | ({unfinished.st_ino} if unfinished else set())
 
-    def is_archive(found: Found) -> bool:
-        if not stat.S_ISREG(found.status.st_mode):
+    def is_archive(status: os.stat_result) -> bool:
+        if status.st_ino not in suspects or not stat.S_ISREG(status.st_mode):
             return False
-        return _stamp(found.status) in stamps or (unfinished is not None and os.path.samestat(found.status, unfinished))
+        return _stamp(status) in stamps or (unfinished is not None and os.path.samestat(status, unfinished))
 
     return is_archive
 

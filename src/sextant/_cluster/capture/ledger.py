@@ -3,13 +3,18 @@
 A file's data is in one of two places. A file that has been quiet is *sent* straight into the archive, so it needs no
 local room; if it changes after all, the archive's index withdraws that member. Any other file is *staged*: it gets a
 copy in the scratch directory, which can be brought up to date quickly. Copies are named by inode, so they outlast
-renames. The ledger is a SQLite file, so memory does not grow with the number of files.
+renames.
+
+Each pass over a volume brings its records up to date. An entry that has not changed costs one ``lstat``. The records
+are in a SQLite file, one row for each directory, so memory grows only with the largest directory.
 
 A file under a write lease opens only when the holder gives the lease up, which a frozen holder cannot. So a freeze
 skips such a file. After the thaw the file is opened and kept open, which prevents a new lease in the next freeze.
 """
 
+import array
 import contextlib
+import enum
 import errno
 import os
 import sqlite3
@@ -18,14 +23,24 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 import xxhash
 
-from sextant._cluster.capture.changes import ChangeDetector, age_of, stamp_of
+from sextant._cluster.capture.changes import ChangeDetector, age_of, is_settled, stamp_of
 from sextant._cluster.capture.copying import update_copy
 from sextant._cluster.capture.index import IndexedTar, checksum_of
-from sextant._cluster.capture.items import Item, decode_item, describe, encode_item, header_of
-from sextant._cluster.capture.walking import Found, LeasedError, LeftOut, open_after_lease, opened_file, walk_changing
-from sextant._cluster.sparse_tar import add_file
+from sextant._cluster.capture.members import describe, describe_hard_link, file_blocks
+from sextant._cluster.capture.walking import (
+    Found,
+    LeasedError,
+    LeftOut,
+    open_after_lease,
+    open_file,
+    takes_all,
+    walk_changing,
+    walk_folders,
+)
+from sextant._shared.foundation.formats.tar.entries import ENCODING, Entry, pack_entry, unpack_entry
 
 QUIET_SECONDS = 30.0
 """How long a file must have been unchanged to be sent while its pod runs."""
@@ -34,11 +49,9 @@ _MOST_HELD_OPEN = 512
 _SCHEMA = """
 pragma journal_mode = off;
 pragma synchronous = off;
-create table copies (key text primary key, stamp text, is_armed int, member int, name blob, checksum) without rowid;
-create table sent (member integer primary key);
+create table folders (place integer primary key, volume blob, name blob, is_taken int, records blob);
+create unique index folders_by_name on folders (volume, name);
 create table links (key text primary key, name blob) without rowid;
-create table items (volume blob, member int, item blob);
-create index items_by_volume on items (volume);
 """
 
 
@@ -47,22 +60,29 @@ class Volume(NamedTuple):
 
     name: str
     source: Path
-    left_out: LeftOut | None = None
-
-    def walk(self) -> Iterator[Found]:
-        for found in walk_changing(self.source, self.name):
-            if not (self.left_out and self.left_out(found)):
-                yield found
+    left_out: LeftOut = takes_all
 
 
-class _Copy(NamedTuple):
-    stamp: str
+class _Pass(enum.Enum):
+    AHEAD = "while the pods run, to shorten the freeze"
+    FROZEN = "while the pods are frozen"
+    THAWED = "while the pods run, in place of a freeze"
+
+
+class _Record(msgspec.Struct, array_like=True, gc=False):
+    """An entry as it was read. It was either sent as the archive's ``member``, or it has a packed ``entry``."""
+
+    stamp: int
     is_armed: bool
-    """Whether an unchanged stamp proves that the copy is current."""
+    """Whether an unchanged stamp proves that the record is current."""
     member: int | None = None
-    """The number of the archive's member, if the file was sent. It then has a name and a checksum too."""
-    name: bytes = b""
     checksum: bytes = b""
+    entry: bytes = b""
+    key: str = ""
+    """The name of a regular file's staged copy."""
+
+
+_decode_records = msgspec.msgpack.Decoder(dict[bytes, _Record]).decode
 
 
 class Ledger:
@@ -75,6 +95,8 @@ class Ledger:
         self._changes = ChangeDetector()
         self._database = sqlite3.connect(scratch / "ledger.db")
         self._database.executescript(_SCHEMA)
+        self._last_place = 0
+        self._sent = array.array("Q")
         self.lacked_room = False
         """Whether a file had to be sent during a freeze."""
         self.leased: dict[Volume, set[str]] = {}
@@ -88,157 +110,186 @@ class Ledger:
 
     def copy_ahead(self, volume: Volume) -> None:
         """Copy what is new or has changed in a volume whose pods run."""
-        self._database.execute("delete from links")
-        for found in volume.walk():
-            if stat.S_ISREG(found.status.st_mode):
-                key = _key_of(volume, found)
-                if not self._earlier_name(key, found):
-                    with contextlib.suppress(FileNotFoundError):
-                        self._copy_after_lease(key, found, is_frozen=False)
+        self._update(volume, _Pass.AHEAD)
 
     def take(self, volume: Volume) -> int:
         """Record a volume whose pods are frozen, in place of any earlier record. Return its ``fingerprint`` as read."""
-        return self._take(volume, waits=False)
+        return self._update(volume, _Pass.FROZEN)
 
     def take_thawed(self, volume: Volume) -> None:
         """Record all of a volume whose pods run, as a last resort. The record is not of one moment."""
-        self._take(volume, waits=True)
+        self._update(volume, _Pass.THAWED)
 
     def outwait_leases(self, volume: Volume) -> None:
         """Open the leased files that ``take`` has skipped, and keep them open. The volume's pods must run."""
-        for found in volume.walk():
+        for found in walk_changing(volume.source, volume.name):
             if _key_of(volume, found) in self.leased[volume] and len(self._held_open) < _MOST_HELD_OPEN:
                 with contextlib.suppress(FileNotFoundError):
                     self._held_open.append(open_after_lease(found))
 
-    def _take(self, volume: Volume, *, waits: bool) -> int:
-        self.leased.pop(volume, None)
-        self._database.execute("delete from links")
-        self._database.execute("delete from items where volume = ?", (os.fsencode(volume.name),))
-        seen = xxhash.xxh3_64()
-        for found in volume.walk():
-            seen.update(_trace_of(found))
-            self._record(volume, found, waits=waits)
-        return seen.intdigest()
+    def unsent(self, volume: Volume) -> Iterator[tuple[Entry, str]]:
+        """Yield what a volume held at its moment and was not sent, with the paths of the staged copies.
 
-    def items(self, volume: Volume) -> Iterator[Item]:
-        """Yield what a volume held at its moment and was not sent, each directory before its contents."""
-        query = "select item from items where volume = ? and member is null order by rowid"
+        Each directory comes before its contents.
+        """
+        query = "select records from folders where volume = ? and is_taken order by place"
         for (data,) in self._database.execute(query, (os.fsencode(volume.name),)):
-            yield decode_item(data)
-
-    def staged(self, item: Item) -> Path:
-        return self._scratch / item.key
+            for record in _decode_records(data).values():
+                if record.member is None:
+                    yield unpack_entry(record.entry), f"{self._scratch}/{record.key}"
 
     def withdrawn(self) -> list[int]:
         """Return the members that were sent, and had changed or gone by their volume's moment."""
-        return [member for (member,) in self._database.execute("select * from sent except select member from items")]
+        is_kept = bytearray(self._tar.count if self._tar else 0)
+        for (data,) in self._database.execute("select records from folders where is_taken"):
+            for record in _decode_records(data).values():
+                if record.member is not None:
+                    is_kept[record.member] = True
+        return [member for member in self._sent if not is_kept[member]]
 
-    def _record(self, volume: Volume, found: Found, *, waits: bool) -> None:
-        copy = self._copy_after_lease if waits else self._copy
-        key = _key_of(volume, found) if stat.S_ISREG(found.status.st_mode) else ""
-        earlier = self._earlier_name(key, found) if key else b""
+    def _update(self, volume: Volume, when: _Pass) -> int:
+        """Bring a volume's records up to date, and return its ``fingerprint`` as read."""
+        self.leased.pop(volume, None)
+        self._database.execute("delete from links")
+        last_earlier_place = self._last_place
+        seen = 0
+        for folder in walk_folders(volume.source, volume.name):
+            known = self._load(volume, folder.name)
+            records = {}
+            for entry, status in folder.entries:
+                if volume.left_out(status):
+                    continue
+                name = entry.encode(ENCODING, "surrogateescape")
+                stamp = stamp_of(status)
+                seen = hash((seen, entry, stamp))
+                record = known.pop(name, None)
+                if not (record and record.is_armed and record.stamp == stamp and status.st_nlink == 1):
+                    record = self._record(volume, folder.found(entry, status), record, when)
+                if record:
+                    records[name] = record
+            self._store(volume, folder.name, records, when)
+        vanished = (os.fsencode(volume.name), last_earlier_place)
+        self._database.execute("delete from folders where volume = ? and place <= ?", vanished)
+        return seen
+
+    def _load(self, volume: Volume, folder: str) -> dict[bytes, _Record]:
+        query = "select records from folders where volume = ? and name = ?"
+        row = self._database.execute(query, (os.fsencode(volume.name), os.fsencode(folder))).fetchone()
+        return _decode_records(row[0]) if row else {}
+
+    def _store(self, volume: Volume, folder: str, records: dict[bytes, _Record], when: _Pass) -> None:
+        self._last_place += 1
+        names = (os.fsencode(volume.name), os.fsencode(folder))
+        row = (self._last_place, *names, when is not _Pass.AHEAD, msgspec.msgpack.encode(records))
+        self._database.execute("replace into folders values (?, ?, ?, ?, ?)", row)
+
+    def _record(self, volume: Volume, found: Found, known: _Record | None, when: _Pass) -> _Record | None:
+        """Return an entry's current record, or None if it has vanished, is leased, or finds no room yet."""
+        if not stat.S_ISREG(found.status.st_mode):
+            return _record_other(found, known)
+        is_linked = found.status.st_nlink > 1
+        if is_linked and (earlier := self._earlier_name(_key_of(volume, found), found)):
+            entry = pack_entry(describe_hard_link(found, earlier))
+            return _Record(stamp_of(found.status), is_armed=False, entry=entry, key=_key_of(volume, found))
         try:
-            member = copy(key, found, is_frozen=True) if key and not earlier else None
-            item = describe(found) if member is None else None
-        except LeasedError:
-            self.leased.setdefault(volume, set()).add(key)
-            return
+            record = self._record_file(volume, found, known, when)
         except FileNotFoundError:  # the fingerprint will differ
-            if not earlier:
-                self._database.execute("delete from links where key = ?", (key,))
-            return
-        if item is not None and key:
-            item.key = key
-            item.target = earlier
-            if waits and not earlier:  # the file may have grown during the wait
-                item.size = self.staged(item).stat().st_size
-        row = (os.fsencode(volume.name), member, encode_item(item))
-        self._database.execute("insert into items values (?, ?, ?)", row)
+            record = None
+        if is_linked and record is None:
+            self._database.execute("delete from links where key = ?", (_key_of(volume, found),))
+        return record
 
-    def _earlier_name(self, key: str, found: Found) -> bytes:
-        """Return the name under which this walk has already met a hard-linked file, or nothing."""
-        if found.status.st_nlink == 1:
-            return b""
+    def _earlier_name(self, key: str, found: Found) -> str:
+        """Return the name under which this pass has already met a hard-linked file, or nothing."""
         if row := self._database.execute("select name from links where key = ?", (key,)).fetchone():
-            return bytes(row[0])
+            return os.fsdecode(row[0])
         self._database.execute("insert into links values (?, ?)", (key, os.fsencode(found.name)))
-        return b""
+        return ""
 
-    def _copy_after_lease(self, key: str, found: Found, *, is_frozen: bool) -> int | None:
+    def _record_file(self, volume: Volume, found: Found, known: _Record | None, when: _Pass) -> _Record | None:
+        if known and known.stamp == stamp_of(found.status):
+            is_checked_later = known.member is not None and when is _Pass.AHEAD
+            if known.is_armed or is_checked_later:
+                return known
         try:
-            return self._copy(key, found, is_frozen=is_frozen)
+            file = open_file(found)
         except LeasedError:
-            with os.fdopen(open_after_lease(found), "rb") as held:
-                status = os.fstat(held.fileno())  # the holder has written what it had cached
-                return self._copy(key, found._replace(status=status), is_frozen=is_frozen)
-
-    def _copy(self, key: str, found: Found, *, is_frozen: bool) -> int | None:
-        """Bring a file's copy up to date. Return its member's number if it is in the archive."""
-        row = self._database.execute("select * from copies where key = ?", (key,)).fetchone()
-        known = _Copy(*row[1:]) if row else None
-        if known and _is_current(known, found, is_frozen=is_frozen):
-            return known.member
-        with opened_file(found) as file:
-            is_armed = not is_frozen and self._changes.arm(file, found.status, found.parent)
-            copy = _Copy(stamp_of(found.status), is_armed)
-            if self._tar and not (is_frozen or known) and age_of(found.status) >= QUIET_SECONDS:
-                copy = self._send(copy, found, file)
-            elif not self._stage(key, file):
-                if not is_frozen:
-                    return None
-                self.lacked_room = True
-                copy = self._send(copy, found, file)
-        self._database.execute("replace into copies values (?, ?, ?, ?, ?, ?)", (key, *copy))
-        return copy.member
-
-    def _stage(self, key: str, file: int) -> bool:
-        """Update a staged copy. Return False, and keep none, if there is no room and the archive can take the file."""
+            if when is _Pass.FROZEN:
+                self.leased.setdefault(volume, set()).add(_key_of(volume, found))
+                return None
+            file = open_after_lease(found)
+            found = found._replace(status=os.fstat(file))  # the holder has written what it had cached
         try:
-            update_copy(file, self._scratch / key, self._floor)
+            return self._copy(volume, found, file, known, when)
+        finally:
+            os.close(file)
+
+    def _copy(self, volume: Volume, found: Found, file: int, known: _Record | None, when: _Pass) -> _Record | None:
+        """Bring the copy of an open file up to date."""
+        stamp = stamp_of(found.status)
+        entry = describe(found, file)
+        may_be_current = known and known.member is not None and known.stamp == stamp
+        if known and may_be_current and checksum_of(file_blocks(entry, file)) == known.checksum:
+            return known
+        is_ahead = when is _Pass.AHEAD
+        record = _Record(stamp, is_ahead and self._changes.arm(file, found.status, found.parent))
+        if self._tar and is_ahead and not known and age_of(found.status) >= QUIET_SECONDS:
+            return self._send(record, entry, file)
+        key = _key_of(volume, found)
+        size = self._stage(key, file)
+        if size is not None:
+            entry.size = size
+            record.entry = pack_entry(entry)
+            record.key = key
+            return record
+        if is_ahead:
+            return None
+        self.lacked_room = True
+        return self._send(record, entry, file)
+
+    def _stage(self, key: str, file: int) -> int | None:
+        """Update a staged copy and return its size. Keep none if there is no room and the archive can take the file."""
+        copy = f"{self._scratch}/{key}"
+        try:
+            return update_copy(file, copy, self._floor)
         except OSError as error:
             if self._tar is None or error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
-            (self._scratch / key).unlink(missing_ok=True)
-            self._database.execute("delete from copies where key = ?", (key,))
-            return False
-        return True
+            Path(copy).unlink(missing_ok=True)
+            return None
 
-    def _send(self, copy: _Copy, found: Found, file: int) -> _Copy:
+    def _send(self, record: _Record, entry: Entry, file: int) -> _Record:
         assert self._tar is not None, "only an archive is sent to"
-        member = self._tar.count
-        add_file(self._tar, header_of(describe(found)), file)
-        self._database.execute("insert into sent values (?)", (member,))
-        return copy._replace(member=member, name=os.fsencode(found.name), checksum=self._tar.last_checksum)
+        record.member = self._tar.count
+        record.checksum = self._tar.add_file(entry, file)
+        self._sent.append(record.member)
+        return record
 
 
-def _is_current(copy: _Copy, found: Found, *, is_frozen: bool) -> bool:
-    if copy.stamp != stamp_of(found.status):
-        return False
-    if copy.member is None:
-        return copy.is_armed
-    if copy.name != os.fsencode(found.name):  # a directory above it was renamed
-        return False
-    if copy.is_armed or not is_frozen:
-        return True
-    with opened_file(found) as file:
-        return checksum_of(header_of(describe(found)), file) == copy.checksum
+def _record_other(found: Found, known: _Record | None) -> _Record | None:
+    """Return the record of a directory, a symbolic link or a special file, or None if it has vanished."""
+    stamp = stamp_of(found.status)
+    if known and known.is_armed and known.stamp == stamp:
+        return known
+    is_armed = is_settled(found.status)
+    try:
+        return _Record(stamp, is_armed, entry=pack_entry(describe(found)))
+    except FileNotFoundError:
+        return None
 
 
 def _key_of(volume: Volume, found: Found) -> str:
     return f"{xxhash.xxh3_64_hexdigest(os.fsencode(volume.name))}-{found.status.st_dev}-{found.status.st_ino}"
 
 
-def _trace_of(found: Found) -> bytes:
-    return os.fsencode(f"{found.entry}/{stamp_of(found.status)}/")
-
-
 def fingerprint(volume: Volume) -> int:
-    """Return a number that changes with the name or the stamp of anything in a volume."""
-    seen = xxhash.xxh3_64()
-    for found in volume.walk():
-        seen.update(_trace_of(found))
-    return seen.intdigest()
+    """Return a number that changes with the name or the stamp of anything in a volume. It holds within one process."""
+    seen = 0
+    for folder in walk_folders(volume.source, volume.name):
+        for entry, status in folder.entries:
+            if not volume.left_out(status):
+                seen = hash((seen, entry, stamp_of(status)))
+    return seen
 
 
 @contextlib.contextmanager

@@ -8,12 +8,12 @@ from typing import Protocol
 
 from sextant._cluster.capture.copying import copy_tree
 from sextant._cluster.capture.index import IndexedTar
-from sextant._cluster.capture.items import Item, describe, header_of
 from sextant._cluster.capture.ledger import Ledger, Volume
 from sextant._cluster.capture.links import followed_links
+from sextant._cluster.capture.members import FILE_TYPES, describe
 from sextant._cluster.capture.tar_trees import IN_VOLUMES, add_tree
-from sextant._cluster.capture.walking import LeftOut, walk_changing
-from sextant._cluster.sparse_tar import add_file
+from sextant._cluster.capture.walking import LeftOut, takes_all, walk_changing
+from sextant._shared.foundation.formats.tar.entries import DIRECTORY, HARDLINK, REGULAR, SYMLINK, Entry
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
@@ -26,7 +26,7 @@ class Sink(Protocol):
         """The archive to which files can be sent ahead."""
 
     @property
-    def left_out(self) -> LeftOut | None:
+    def left_out(self) -> LeftOut:
         """The test for the files that the sink does not take."""
 
     def add_directory(self, source: Path, name: str) -> None:
@@ -42,35 +42,33 @@ class Sink(Protocol):
 class ArchiveSink:
     """Writes to an archive."""
 
-    def __init__(self, tar: IndexedTar, left_out: LeftOut = lambda _found: False) -> None:
+    def __init__(self, tar: IndexedTar, left_out: LeftOut = takes_all) -> None:
         self.left_out = left_out
         self.tar = tar
-        tar.keeps_members = False
 
     def add_directory(self, source: Path, name: str) -> None:
-        self.tar.addfile(header_of(_describe_top(source, name)))
+        self.tar.add(_describe_top(source, name))
 
     def add_tree(self, source: Path, name: str) -> None:
         links = followed_links(source, name)
-        add_tree(self.tar, source, name, lambda found: found.name in links or self.left_out(found))
+        add_tree(self.tar, source, name, lambda found: found.name in links or self.left_out(found.status))
         for link, path in links.items():
             self.add_tree(path, link)
 
     def add_volume(self, volume: Volume, ledger: Ledger) -> None:
-        for item in ledger.items(volume):
-            header = header_of(item)
-            if header.isreg():
-                with ledger.staged(item).open("rb", buffering=0) as file:
-                    add_file(self.tar, header, file.fileno())
+        for entry, staged in ledger.unsent(volume):
+            if entry.kind == REGULAR:
+                with open(staged, "rb", buffering=0) as file:  # noqa: PTH123 - a Path for each file is slow
+                    self.tar.add_file(entry, file.fileno())
             else:
-                self.tar.addfile(header)
+                self.tar.add(entry)
 
 
 class DirectorySink:
     """Fills ``root``, and leaves ``floor`` bytes free. The ledger's copies must be on the same file system."""
 
     tar = None
-    left_out = None
+    left_out = staticmethod(takes_all)
 
     def __init__(self, root: Path, floor: int) -> None:
         self._root = root
@@ -91,62 +89,60 @@ class DirectorySink:
 
     def add_volume(self, volume: Volume, ledger: Ledger) -> None:
         with contextlib.closing(_TreeBuilder((self._root / volume.name).parent)) as builder:
-            for item in ledger.items(volume):
-                builder.ascend_to(item.name.count(b"/") - volume.name.count("/"))
-                builder.create(item, ledger.staged(item))
+            for entry, staged in ledger.unsent(volume):
+                builder.ascend_to(entry.name.count("/") - volume.name.count("/"))
+                builder.create(entry, staged)
             builder.ascend_to(0)
 
 
-def _describe_top(source: Path, name: str) -> Item:
+def _describe_top(source: Path, name: str) -> Entry:
     with contextlib.closing(walk_changing(source.resolve(strict=True), name)) as entries:
         return describe(next(entries))
 
 
 class _TreeBuilder:
-    """Creates items in a tree of any depth. A directory gets its attributes when it is left."""
+    """Creates entries in a tree of any depth. A directory gets its attributes when it is left."""
 
     def __init__(self, top: Path) -> None:
         self._current = os.open(top, _DIRECTORY)
-        self._entered: list[Item] = []
+        self._entered: list[Entry] = []
 
     def close(self) -> None:
         os.close(self._current)
 
     def ascend_to(self, depth: int) -> None:
         while len(self._entered) > depth:
-            self._move(b"..")
+            self._move("..")
             self._set_attributes(self._entered.pop())
 
-    def create(self, item: Item, staged: Path) -> None:
-        path = self._path_of(item)
-        if stat.S_ISDIR(item.mode):
-            path.mkdir(0o700)
-            self._move(os.fsencode(path.name))
-            self._entered.append(item)
+    def create(self, entry: Entry, staged: str) -> None:
+        base = entry.name.rpartition("/")[2]
+        if entry.kind == DIRECTORY:
+            os.mkdir(base, 0o700, dir_fd=self._current)
+            self._move(base)
+            self._entered.append(entry)
             return
-        if stat.S_ISREG(item.mode):
-            path.hardlink_to(staged)
-        elif stat.S_ISLNK(item.mode):
-            path.symlink_to(item.target)
+        if entry.kind in (REGULAR, HARDLINK):
+            os.link(staged, base, dst_dir_fd=self._current)
+        elif entry.kind == SYMLINK:
+            os.symlink(entry.link, base, dir_fd=self._current)
         else:
-            os.mknod(path, item.mode, item.device)
-        self._set_attributes(item)
+            os.mknod(base, FILE_TYPES[entry.kind] | entry.mode, os.makedev(*entry.device), dir_fd=self._current)
+        if entry.kind != HARDLINK:  # the file's first name has them
+            self._set_attributes(entry)
 
-    def _path_of(self, item: Item) -> Path:
-        return Path(f"/proc/self/fd/{self._current}", os.fsdecode(item.name.rpartition(b"/")[2]))
-
-    def _move(self, name: bytes) -> None:
+    def _move(self, name: str) -> None:
         opened = os.open(name, _DIRECTORY, dir_fd=self._current)
         os.close(self._current)
         self._current = opened
 
-    def _set_attributes(self, item: Item) -> None:
-        path = self._path_of(item)
-        os.chown(path, item.uid, item.gid, follow_symlinks=False)  # first: it drops capabilities and the setuid bit
-        for name, value in item.attributes.items():
-            if name != b"security.selinux":  # that is the policy's
-                os.setxattr(path, name, value, follow_symlinks=False)
-        if not stat.S_ISLNK(item.mode):
-            path.chmod(stat.S_IMODE(item.mode))
-        nanoseconds = item.mtime[0] * 10**9 + item.mtime[1]
-        os.utime(path, ns=(nanoseconds, nanoseconds), follow_symlinks=False)
+    def _set_attributes(self, entry: Entry) -> None:
+        base = entry.name.rpartition("/")[2]
+        # first: it drops capabilities and the setuid bit
+        os.chown(base, entry.uid, entry.gid, dir_fd=self._current, follow_symlinks=False)
+        for name, value in entry.xattrs.items():
+            if name != "security.selinux":  # that is the policy's
+                os.setxattr(f"/proc/self/fd/{self._current}/{base}", name, value, follow_symlinks=False)
+        if entry.kind != SYMLINK:
+            os.chmod(base, entry.mode, dir_fd=self._current)
+        os.utime(base, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=self._current, follow_symlinks=False)

@@ -2,8 +2,10 @@
 
 import contextlib
 import errno
+import itertools
 import os
 import stat
+from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -24,24 +26,67 @@ class Found(NamedTuple):
     status: os.stat_result
 
 
-type LeftOut = Callable[[Found], bool]
-"""Tells the entries that a capture skips. It is never true of a directory."""
+class Folder(NamedTuple):
+    """The directory ``name`` in a walk, with a descriptor that is valid until the walk goes on.
+
+    ``entries`` yields the directory itself as ``own``, and then what it holds, but no directories and no sockets. It
+    must be read to its end. A walk of a single file has one such folder, in which ``own`` is that file.
+    """
+
+    descriptor: int
+    name: str
+    own: str
+    entries: Iterator[tuple[str, os.stat_result]]
+
+    def found(self, entry: str, status: os.stat_result) -> Found:
+        return Found(self.descriptor, entry, self.name if entry == self.own else f"{self.name}/{entry}", status)
+
+
+type LeftOut = Callable[[os.stat_result], bool]
+"""Tells the files that a capture skips. It is never true of a directory."""
+
+
+def takes_all(_status: os.stat_result) -> bool:
+    """Leave nothing out."""
+    return False
 
 
 def walk_changing(path: Path, name: str) -> Generator[Found]:
-    """Yield ``path`` as ``name``, and all below it but sockets: directories first, their entries in reverse order."""
+    """Yield ``path`` as ``name``, and all below it but sockets, in the order of ``walk_folders``."""
+    with contextlib.closing(walk_folders(path, name)) as folders:
+        for folder in folders:
+            for entry, status in folder.entries:
+                yield folder.found(entry, status)
+
+
+def walk_folders(path: Path, name: str) -> Generator[Folder]:
+    """Yield the directories of the tree ``path``, each before those in it. Entries come in reverse order of names."""
     with contextlib.closing(_Position(path.parent)) as position:
-        position.levels[0].unvisited.append(path.name)
+        if single := list(_statuses(position.directory, [path.name], position.levels[0].unvisited)):
+            yield Folder(position.directory, name, path.name, iter(single))
         while entry := position.next_entry():
             member = f"{position.levels[-1].member}/{entry}" if len(position.levels) > 1 else name
-            try:
-                status = os.lstat(entry, dir_fd=position.directory)
-            except FileNotFoundError:
-                continue
-            if not stat.S_ISSOCK(status.st_mode):
-                yield Found(position.directory, entry, member, status)
-            if stat.S_ISDIR(status.st_mode):
-                position.enter(entry, member)
+            if position.enter(entry, member):
+                yield Folder(position.directory, member, ".", _entries(position.directory, position.levels[-1]))
+
+
+def _entries(directory: int, level: _Level) -> Iterator[tuple[str, os.stat_result]]:
+    names = sorted(os.listdir(directory), reverse=True)
+    return itertools.chain([(".", level.status)], _statuses(directory, names, level.unvisited))
+
+
+def _statuses(directory: int, names: list[str], subdirectories: deque[str]) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the names that still exist, each with its status of that moment. Directories are only noted."""
+    for name in names:
+        try:
+            status = os.lstat(name, dir_fd=directory)
+        except FileNotFoundError:
+            continue
+        file_type = stat.S_IFMT(status.st_mode)
+        if file_type == stat.S_IFDIR:
+            subdirectories.append(name)
+        elif file_type != stat.S_IFSOCK:
+            yield name, status
 
 
 def _reopen(found: Found, flags: int) -> int:
@@ -59,17 +104,12 @@ def _reopen(found: Found, flags: int) -> int:
         os.close(handle)
 
 
-@contextlib.contextmanager
-def opened_file(found: Found) -> Iterator[int]:
+def open_file(found: Found) -> int:
     """Open the regular file that was found. Raises ``LeasedError`` if a process holds a write lease on it."""
     try:
-        file = _reopen(found, os.O_RDONLY | os.O_NONBLOCK)
+        return _reopen(found, os.O_RDONLY | os.O_NONBLOCK)
     except BlockingIOError as error:
         raise LeasedError(found.name) from error
-    try:
-        yield file
-    finally:
-        os.close(file)
 
 
 def open_after_lease(found: Found) -> int:
@@ -92,7 +132,7 @@ class _Level(NamedTuple):
     entry: str
     member: str
     status: os.stat_result
-    unvisited: list[str]
+    unvisited: deque[str]
 
 
 class _Position:
@@ -101,29 +141,31 @@ class _Position:
     def __init__(self, top: Path) -> None:
         self._top = os.open(top, os.O_PATH | os.O_DIRECTORY)
         self.directory = os.dup(self._top)
-        self.levels = [_Level("", "", os.fstat(self._top), [])]
+        self.levels = [_Level("", "", os.fstat(self._top), deque())]
 
     def close(self) -> None:
         os.close(self._top)
         os.close(self.directory)
 
-    def enter(self, entry: str, member: str) -> None:
-        """Visit the contents of the directory ``entry`` next, unless it is empty, has vanished or is one no more."""
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError), contextlib.ExitStack() as stack:
-            stack.callback(os.close, opened := os.open(entry, _DIRECTORY, dir_fd=self.directory))
-            if children := sorted(os.listdir(opened)):  # noqa: PTH208 - by descriptor
-                self._move(os.dup(opened))
-                self.levels.append(_Level(entry, member, os.fstat(opened), children))
+    def enter(self, entry: str, member: str) -> bool:
+        """Move into the directory ``entry``. Return False if it has vanished or is one no more."""
+        try:
+            opened = os.open(entry, _DIRECTORY, dir_fd=self.directory)
+        except FileNotFoundError, NotADirectoryError:
+            return False
+        self._move(opened)
+        self.levels.append(_Level(entry, member, os.fstat(opened), deque()))
+        return True
 
     def next_entry(self) -> str:
-        """Return the next name, which is in ``directory``, or "" at the end."""
+        """Return the next subdirectory, which is in ``directory``, or "" at the end."""
         while not self.levels[-1].unvisited:
             if len(self.levels) == 1:
                 return ""
             self.levels.pop()
             if not self._step("..", self.levels[-1]):
                 self._descend_again()
-        return self.levels[-1].unvisited.pop()
+        return self.levels[-1].unvisited.popleft()
 
     def _descend_again(self) -> None:
         """Find the current level from the top. Levels that are no longer in their place count as vanished."""

@@ -1,10 +1,10 @@
 """Moving a snapshot as one file, in the archive format of backups."""
 
-import tarfile
 from pathlib import Path
 
+from sextant._cluster.capture.boundary import Boundary
 from sextant._cluster.capture.copying import require_room
-from sextant._cluster.capture.extracting import drop_linked_volumes, unpacked_bytes
+from sextant._cluster.capture.preconditions import unpacked_bytes
 from sextant._cluster.layout import Layout
 from sextant._cluster.snapshots import catalog
 from sextant._cluster.supervision import archives, backups
@@ -33,12 +33,12 @@ def export_snapshot(layout: Layout, name: str, archive: Path) -> None:
 def import_snapshot(layout: Layout, name: str, archive: Path) -> None:
     """Make an exported snapshot or a backup the snapshot ``name``. The data directory need not have a cluster."""
     catalog.directory_of(layout, name)
-    with locked(layout), catalog.creating(layout, name) as target, archives.reading(archive) as (tar, manifest):
-        require_room(target, sum(map(unpacked_bytes, tar)), catalog.eviction_floor(layout, target))
-        if manifest.origin != str(layout.root):
-            drop_linked_volumes(tar)
-        archives.extract(tar, target, archive)
+    with locked(layout), catalog.creating(layout, name) as target, archives.reading(archive) as checked:
+        require_room(target, sum(map(unpacked_bytes, checked.entries())), catalog.eviction_floor(layout, target))
+        if checked.manifest.origin != str(layout.root):
+            checked.drop_linked_volumes()
+        archives.extract(checked, target)
         for path in catalog.LEFT_OUT:
-            archives.require_inside(target, tarfile.TarInfo(path), archive)
+            Boundary(target, archive).resolve_folder(path)
             backups.delete_path(target / path)
-        catalog.write_manifest(target, manifest)
+        catalog.write_manifest(target, checked.manifest)

@@ -11,7 +11,7 @@ from typing import IO
 
 from sextant._cluster.capture import streams
 from sextant._cluster.capture.errors import BackupError
-from sextant._cluster.capture.extracting import IMAGE_BLOBS, extract, require_inside
+from sextant._cluster.capture.extracting import IMAGE_BLOBS, extract
 from sextant._cluster.capture.manifest import MANIFEST, ORIGIN, VERSION, Manifest, parse_manifest
 from sextant._cluster.capture.reading import reading
 from sextant._cluster.capture.tar_trees import IN_VOLUMES, VOLUMES, add_tree
@@ -36,7 +36,6 @@ __all__ = [
     "parse_manifest",
     "reading",
     "replacing",
-    "require_inside",
     "writing",
 ]
 

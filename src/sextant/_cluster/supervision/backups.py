@@ -8,7 +8,6 @@ import io
 import os
 import shutil
 import signal
-import tarfile
 import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -20,18 +19,20 @@ import msgspec
 
 from sextant._cluster import live_backup
 from sextant._cluster.capture import last_backup, streams
+from sextant._cluster.capture.boundary import Boundary
 from sextant._cluster.capture.completeness import unusable_keys, warn_of_losses
 from sextant._cluster.capture.consistency import note_inconsistent, note_omitted, warn_of_inconsistent, warn_of_omitted
-from sextant._cluster.capture.copying import SPARE_BYTES
+from sextant._cluster.capture.copying import SPARE_BYTES, make_durable
 from sextant._cluster.capture.disks import DiskWatch, require_present, require_targets, volume_places
-from sextant._cluster.capture.extracting import drop_linked_volumes, require_no_data_at, require_room_for
 from sextant._cluster.capture.index import Index
 from sextant._cluster.capture.left_out_folders import left_out_folders
 from sextant._cluster.capture.left_out_volumes import left_out_volumes
 from sextant._cluster.capture.links import unsaved_targets
 from sextant._cluster.capture.manifest import WITHDRAWING_VERSION
 from sextant._cluster.capture.named_files import named_files
+from sextant._cluster.capture.preconditions import new_paths, require_no_data_at, require_room_for
 from sextant._cluster.capture.procedure import STAGING, Outcome, Request, capture
+from sextant._cluster.capture.reading import Archive
 from sextant._cluster.capture.sinks import ArchiveSink
 from sextant._cluster.defaults.alertmanager import LAST_VALID
 from sextant._cluster.defaults.config_files import relocate_telemetry
@@ -372,21 +373,20 @@ def restore(layout: Layout, archive: Path) -> None:
     """
     watch = DiskWatch(layout, KEPT)
     require_vacant(layout)
-    with archives.reading(archive) as (tar, manifest), LockFile(layout.create().run / "restore.lock"):
+    with archives.reading(archive) as checked, LockFile(layout.create().run / "restore.lock"):
         require_vacant(layout)  # reading the archive may have taken minutes
         _undo_unfinished(layout)
-        absent = [] if manifest.origin == str(layout.root) else drop_linked_volumes(tar)
-        members = [member for member in tar.getmembers() if member.name != archives.MANIFEST]
-        disks = _empty_disks(layout, members)
-        for member in members:
-            archives.require_inside(layout.root, member, archive, disks)
-        require_no_data_at(members, layout.root)
-        require_room_for(members, layout.root, archive)
-        _write_journal(layout, members)
-        archives.extract(tar, layout.root, archive, disks)
+        manifest = checked.manifest
+        absent = [] if manifest.origin == str(layout.root) else checked.drop_linked_volumes()
+        disks = _empty_disks(layout, checked)
+        Boundary(layout.root, archive, disks).require_all(checked.entries())
+        require_no_data_at(checked, layout.root)
+        file_systems = require_room_for(checked, layout.root)
+        _write_journal(layout, checked)
+        archives.extract(checked, layout.root, disks)
         if manifest.origin:
             relocate_telemetry(Layout(Path(manifest.origin)), layout)
-        _make_durable(layout, members)
+        _make_durable([layout.root, *file_systems])
         _bump_revision(layout)
         record_restored(layout)
         last_backup.forget_contents(layout)
@@ -448,7 +448,7 @@ def _linked_disks(layout: Layout) -> dict[Path, Path]:
     return {link: target for link, target in links.items() if not target.is_relative_to(root)}
 
 
-def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, Path]:
+def _empty_disks(layout: Layout, archive: Archive) -> dict[Path, Path]:
     """Return the linked disks that a restore may fill. It overwrites nothing outside the data directory."""
     root, disks = layout.root.resolve(), {}
     for link, target in _linked_disks(layout).items():
@@ -456,9 +456,13 @@ def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, P
             if link.parent.name == "volumes":
                 require_private_link(link)
             disks[link] = target
-        elif any(member.name.startswith(f"{link.relative_to(root)}/") for member in members):
+        elif _has_contents(archive, f"{link.relative_to(root)}/"):
             raise BackupError(f"{link} is a link to {target}, which is not empty: empty it, or remove the link")
     return disks
+
+
+def _has_contents(archive: Archive, folder: str) -> bool:
+    return any(entry.name.startswith(folder) for entry in archive.entries())
 
 
 def _undo_unfinished(layout: Layout) -> None:
@@ -473,7 +477,7 @@ def _undo_unfinished(layout: Layout) -> None:
     for name in map(os.fsdecode, journal.paths):
         if not disks.keys().isdisjoint((root / name).parents):  # the user empties what is outside
             continue
-        archives.require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
+        Boundary(root, layout.restore_journal).resolve_folder(name)
         if inside := [point for point in points if point.is_relative_to(root / name)]:
             raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and {forget} first")
         delete_path(root / name)
@@ -483,34 +487,18 @@ def _undo_unfinished(layout: Layout) -> None:
                 delete_path(path)
 
 
-def _write_journal(layout: Layout, members: list[tarfile.TarInfo]) -> None:
-    """Write the restore journal: the paths that extracting ``members`` will create, so that a retry can delete them.
-
-    A new directory stands for all its contents; existing directories are not listed.
-    """
-    paths = set()
-    for member in members:
-        name = Path(member.name)
-        if new := next((path for path in (*reversed(name.parents), name) if not (layout.root / path).is_dir()), None):
-            paths.add(os.fsencode(new))
-    write_atomic(layout.restore_journal, msgspec.json.encode(_Journal(1, sorted(paths))))
+def _write_journal(layout: Layout, archive: Archive) -> None:
+    """Write the restore journal: the paths that extracting will create, so that a retry can delete them."""
+    paths = sorted(map(os.fsencode, new_paths(archive.entries(), layout.root)))
+    write_atomic(layout.restore_journal, msgspec.json.encode(_Journal(1, paths)))
 
 
-def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
-    written = [layout.root / member.name for member in members if member.isfile() or member.isdir()]
-    implied = [layout.root / name for name in _of_further_nodes(layout, "node", "run", ".", "..")]
-    implied += [layout.root / name for name in (*Path(archives.IMAGE_BLOBS).parents, Path(_ALERT_RULES).parent)]
-    implied += {path.parent for path in written} - set(written)
-    for path in (*written, *filter(Path.exists, implied), layout.node, layout.run, layout.root):
-        try:
-            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-        except PermissionError:  # its mode shuts its owner out
-            os.sync()
-            return
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+def _make_durable(file_systems: list[Path]) -> None:
+    try:
+        for directory in file_systems:
+            make_durable(directory)
+    except PermissionError:  # its restored mode shuts its owner out
+        os.sync()
 
 
 def forget(layout: Layout) -> None:

@@ -26,6 +26,7 @@ _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 """Calls that were added since Linux 5.1 have the same number on all common architectures."""
 _PR_SET_MM, _PR_SET_MM_MAP, _PR_SET_CHILD_SUBREAPER = 35, 14, 36
+_WHOLE_FILE: Final = (ctypes.c_int64(0), ctypes.c_int64(0))
 _HAS_PWRITEV2: Final = hasattr(os, "RWF_DSYNC")
 
 
@@ -90,8 +91,7 @@ def syncfs(descriptor: int) -> None:
 def write_back(descriptor: int) -> None:
     """Write a file's dirty pages and wait. Unlike fdatasync, it neither commits metadata nor flushes a disk."""
     wait_write_and_wait = 7
-    whole_file = (ctypes.c_int64(0), ctypes.c_int64(0))
-    if _libc().sync_file_range(descriptor, *whole_file, wait_write_and_wait):
+    if _libc().sync_file_range(descriptor, *_WHOLE_FILE, wait_write_and_wait):
         code = ctypes.get_errno()
         raise OSError(code, f"sync_file_range: {os.strerror(code)}")
 

@@ -7,11 +7,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
+from sextant._shared.foundation.formats.tar.entries import DIRECTORY, HARDLINK, REGULAR, Entry
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._systems.containers.docker.errors import DockerError
 from sextant._systems.containers.docker.files.compression import decompressed
 from sextant._systems.containers.runtime.keep_id.ids import NO_EXCHANGE, Exchange
 from sextant._systems.containers.runtime.unpack.layer import LayerApplier, UnpackLimits
-from sextant._systems.containers.runtime.unpack.tar import DIRECTORY, HARDLINK, REGULAR, ByteSource, Entry, TarReader
 
 
 def extract(

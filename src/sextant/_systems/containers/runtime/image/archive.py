@@ -11,6 +11,9 @@ from typing import Any
 import orjson
 
 from sextant._shared.foundation.files.trees import remove_tree
+from sextant._shared.foundation.formats.tar.entries import REGULAR, SYMLINK, Entry, TarError
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._shared.images.content import ContentStore
 from sextant._shared.images.oci.manifest import (
     DOCKER_CONFIG,
@@ -31,7 +34,6 @@ from sextant._shared.images.oci.platform import MAX_NESTING, Platform, select
 from sextant._shared.images.oci.reference import is_digest, parse_reference
 from sextant._systems.containers.runtime.errors import ImageError, InvalidArgumentError
 from sextant._systems.containers.runtime.unpack.stream import decompress, read_pieces
-from sextant._systems.containers.runtime.unpack.tar import REGULAR, SYMLINK, ByteSource, Entry, TarReader
 
 _NAME_ANNOTATIONS = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 _BLOBS = "blobs/sha256/"
@@ -141,17 +143,20 @@ def _entries(reader: TarReader, archive: Path) -> Iterator[Entry]:
         for entry in reader:
             is_first = False
             yield entry
-    except ImageError as problem:
+    except (ImageError, TarError) as problem:
         if not is_first:
-            raise
+            raise ImageError(f"{archive}: {problem}") from problem
         raise InvalidArgumentError(
             f"{archive} is no image archive: want an OCI layout as tar, or what 'docker save' writes"
         ) from problem
 
 
 def _data(reader: TarReader) -> Iterator[memoryview]:
-    while piece := reader.read_data():
-        yield piece
+    try:
+        while piece := reader.read_data():
+            yield piece
+    except TarError as problem:
+        raise ImageError(f"archive: {problem}") from problem
 
 
 def _ingest(name: str, size: int, reader: TarReader, content: ContentStore) -> None:

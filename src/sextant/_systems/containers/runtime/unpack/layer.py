@@ -12,10 +12,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from sextant._shared.foundation.files.trees import remove_tree
-from sextant._shared.foundation.linux.privileges import is_in_user_namespace
-from sextant._systems.containers.runtime.errors import ImageError
-from sextant._systems.containers.runtime.unpack.inroot import open_directory
-from sextant._systems.containers.runtime.unpack.tar import (
+from sextant._shared.foundation.formats.tar.entries import (
     BLOCK_DEVICE,
     CHAR,
     DIRECTORY,
@@ -24,8 +21,13 @@ from sextant._systems.containers.runtime.unpack.tar import (
     REGULAR,
     SYMLINK,
     Entry,
-    TarReader,
+    TarError,
 )
+from sextant._shared.foundation.formats.tar.extracting import write_data
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.linux.privileges import is_in_user_namespace
+from sextant._systems.containers.runtime.errors import ImageError
+from sextant._systems.containers.runtime.unpack.inroot import open_directory
 
 WHITEOUT = ".wh."
 OPAQUE = ".wh..wh..opq"
@@ -35,6 +37,8 @@ _IS_NAMESPACED = is_in_user_namespace()
 OPAQUE_XATTR = "user.overlay.opaque" if _IS_NAMESPACED else "trusted.overlay.opaque"
 _IGNORED_XATTRS = ("trusted.", "user.overlay.")
 _CACHED_DIRECTORIES = 128
+_MAX_NANOSECONDS = (1 << 63) - 1
+"""As in containerd, times outside 1970 to 2262 become 1970: some builders write year 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,23 +85,31 @@ class LayerApplier:
 
     def apply(self, reader: TarReader) -> AppliedLayer:
         """Extract all of a layer's entries. Directory times are set last, since later entries would change them."""
-        for entry in reader:
-            self._count(entry)
-            path = clean_path(entry.name, self._limits.path_bytes)
-            if not path:
-                self._apply_root(entry)
-                continue
-            parent_path, _, base = path.rpartition("/")
-            parent = self._parent(parent_path)
-            if base.startswith(WHITEOUT) and self._has_whiteouts:
-                self._whiteout(parent, base)
-            else:
-                self._entry(parent, base, path, entry, reader)
+        try:
+            for entry in reader:
+                self._apply(entry, reader)
+        except TarError as problem:
+            raise ImageError(f"layer: {problem}") from problem
         self._forget_directories()
         for path, mtime_ns in self._times.items():
             self._set_directory_time(path, mtime_ns)
         self.applied.implied = [path for path in self._implied if path not in self._times]
         return self.applied
+
+    def _apply(self, entry: Entry, reader: TarReader) -> None:
+        self._count(entry)
+        if not 0 <= entry.mtime_ns <= _MAX_NANOSECONDS:
+            entry.mtime_ns = 0
+        path = clean_path(entry.name, self._limits.path_bytes)
+        if not path:
+            self._apply_root(entry)
+            return
+        parent_path, _, base = path.rpartition("/")
+        parent = self._parent(parent_path)
+        if base.startswith(WHITEOUT) and self._has_whiteouts:
+            self._whiteout(parent, base)
+        else:
+            self._entry(parent, base, path, entry, reader)
 
     def _count(self, entry: Entry) -> None:
         self.applied.entries += 1
@@ -195,11 +207,7 @@ class LayerApplier:
             self._remove(parent, base)
             descriptor = os.open(base, flags, 0o600, dir_fd=parent)
         try:
-            if entry.sparse is None:
-                while piece := reader.read_data():
-                    _write_all(descriptor, piece)
-            else:
-                _write_sparse(descriptor, entry, reader)
+            write_data(descriptor, entry, reader.read_parts)
             _set_attributes(descriptor, entry)
             os.utime(descriptor, ns=(entry.mtime_ns, entry.mtime_ns))
         finally:
@@ -343,21 +351,3 @@ def _set_xattrs(place: int | str, xattrs: dict[str, bytes], *, follow_symlinks: 
                 # other systems have attributes that Linux does not, such as com.apple.provenance
                 if problem.errno != errno.ENOTSUP and not name.startswith("security.selinux"):
                     raise
-
-
-def _write_all(descriptor: int, data: memoryview) -> None:
-    while data:
-        data = data[os.write(descriptor, data) :]
-
-
-def _write_sparse(descriptor: int, entry: Entry, reader: TarReader) -> None:
-    os.ftruncate(descriptor, entry.real_size)
-    rest = memoryview(b"")
-    for offset, length in entry.sparse or []:
-        os.lseek(descriptor, offset, os.SEEK_SET)
-        missing = length
-        while missing:
-            rest = rest or reader.read_data()
-            _write_all(descriptor, rest[:missing])
-            taken = min(missing, len(rest))
-            rest, missing = rest[taken:], missing - taken

@@ -13,10 +13,11 @@ from typing import Any
 
 import orjson
 
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._systems.containers.runtime.errors import ImageError
 from sextant._systems.containers.runtime.unpack.layer import LayerApplier, UnpackLimits
 from sextant._systems.containers.runtime.unpack.stream import HashedStream, follow_pieces
-from sextant._systems.containers.runtime.unpack.tar import ByteSource, TarReader
 
 # CHOWN, DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, and SYS_ADMIN for trusted.* attributes
 _KEPT_CAPABILITIES = (0, 1, 3, 4, 27, 31, 21)

@@ -5,12 +5,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from sextant._shared.foundation.formats.tar.entries import Entry
+from sextant._shared.foundation.formats.tar.reading import TarReader
+from sextant._shared.foundation.formats.tar.source import ByteSource
 from sextant._shared.images.building.dockerignore import FILE_NAME, DockerIgnore, read_lines
 from sextant._shared.images.building.syntax import read_text
 from sextant._systems.containers.docker.errors import DockerError, InvalidParameterError
 from sextant._systems.containers.docker.files.compression import decompressed
 from sextant._systems.containers.runtime.unpack.layer import LayerApplier, UnpackLimits
-from sextant._systems.containers.runtime.unpack.tar import ByteSource, Entry, TarReader
 
 
 class _OwnedByRoot(TarReader):

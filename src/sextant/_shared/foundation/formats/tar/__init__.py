@@ -1,0 +1,1 @@
+"""Streaming tar archives, for image layers and backups. ``tarfile`` takes several times the CPU for each member."""

@@ -1,0 +1,21 @@
+"""Writing a member's data to a file."""
+
+import os
+from collections.abc import Callable, Iterator
+
+from sextant._shared.foundation.formats.tar.entries import Entry
+
+
+def write_data(file: int, entry: Entry, parts: Callable[[int], Iterator[memoryview]]) -> None:
+    """Fill an empty file, with its holes. ``parts`` yields as many further bytes of the member as it is asked for."""
+    extents = [(0, entry.size)]
+    if entry.sparse is not None:
+        extents = entry.sparse
+        os.ftruncate(file, entry.real_size)
+    for start, length in extents:
+        offset = start
+        for part in parts(length):
+            written = 0
+            while written < len(part):
+                written += os.pwrite(file, part[written:], offset + written)
+            offset += written
