@@ -1,7 +1,7 @@
-"""Backing up 2 GiB of volumes while a PostgreSQL of 200 MB among them is being written.
+"""Backing up a running cluster: 2 GiB of volumes with a PostgreSQL that is being written, and 200,000 small files.
 
-Needs root, zstd, and Debian's postgresql and python3, whose programs are mounted into the pod. The other files are half
-log lines and half random bytes, as of photos. ``SEXTANT_BENCH_BACKUP_MIB`` sets another total.
+Needs root, zstd, and Debian's postgresql and python3, whose programs are mounted into the pod. The large files are half
+log lines and half random bytes, as of photos. ``SEXTANT_BENCH_SCALE`` multiplies the sizes.
 """
 
 import os
@@ -22,17 +22,19 @@ from sextant._shared.foundation.files.trees import tree_usage
 from tests.support import written_databases as databases
 from tests.support.clusters import Cluster, network_namespace
 
-TOTAL_MIB = int(os.environ.get("SEXTANT_BENCH_BACKUP_MIB") or 2048)
+_FACTOR = float(os.environ.get("SEXTANT_BENCH_SCALE") or 1)
+TOTAL_MIB = int(2048 * _FACTOR)
+SMALL_FILES = int(200_000 * _FACTOR)
 ROUNDS = 3
 _SCALE = max(1, TOTAL_MIB // 150)
 """Each unit of pgbench's scale is 15 MB."""
 _WATCH = """
-import time
+import sys, time
 while True:
     before = time.monotonic()
     time.sleep(0.005)
     if (gap := time.monotonic() - before) > 0.015:
-        with open("/postgres/pauses", "a") as file:
+        with open(sys.argv[1], "a") as file:
             print(gap, file=file)
 """
 # A small parent, since a process inherits the peak memory of the one that starts it.
@@ -51,7 +53,11 @@ class _Cost(NamedTuple):
 
 def scenarios() -> list[Scenario]:
     peer = Peer("tar and zstd", lambda: shutil.which("zstd") and subprocess.getoutput("zstd -qV"))
-    return [Scenario("live", "the pause, CPU time and memory of a backup under writes", live, (peer,))]
+    gzip = Peer("tar and gzip", lambda: subprocess.getoutput("tar --version").partition("\n")[0])
+    return [
+        Scenario("live", "the pause, CPU time and memory of a backup under writes", live, (peer,)),
+        Scenario("small-files", "the pause, CPU time and memory with very many small files", small_files, (gzip,)),
+    ]
 
 
 def _measure(*command: object) -> _Cost:
@@ -76,7 +82,10 @@ def live() -> Iterator[Result]:
         cluster = Cluster(directory, prefix)
         try:
             cluster.start("--only", "node")
-            commands = [databases.postgres_command(_SCALE, 64), [str(databases.PYTHON), "-c", _WATCH]]
+            commands = [
+                databases.postgres_command(_SCALE, 64),
+                [str(databases.PYTHON), "-c", _WATCH, "/postgres/pauses"],
+            ]
             databases.deploy(cluster, databases.pod_with_claims("postgres", commands, "postgres", "files"))
             yield from _back_up(cluster)
         finally:
@@ -112,3 +121,40 @@ def _back_up(cluster: Cluster) -> Iterator[Result]:
     yield Result("backup.verify", _measure(*backup, "--verify").cpu_seconds, "CPU s", "once", label="Verifying it")
     yield Result("backup.memory", max(cost.peak_mib for cost in ours), "MiB", "peak RSS", label="Memory")
     yield Result("backup.memory-small", small.peak_mib, "MiB", f"peak RSS with {small_mib} MiB of volumes")
+
+
+def _fill_with_small_files(directory: Path) -> None:
+    """Write files of 20 bytes to 2 kB, a hundred in each folder."""
+    dice = random.Random(1)
+    for number in range(SMALL_FILES):
+        folder = directory / str(number // 10_000) / str(number // 100)
+        folder.mkdir(parents=True, exist_ok=True)
+        lines = (f"{dice.random()}\n" for _ in range(dice.randrange(1, 100)))
+        (folder / f"file-{number}.txt").write_text("".join(lines))
+
+
+def small_files() -> Iterator[Result]:
+    with scratch() as directory, network_namespace() as prefix:
+        cluster = Cluster(directory, prefix)
+        archive = directory / "backup.tar.gz"
+        try:
+            cluster.start("--only", "node")
+            watcher = [str(databases.PYTHON), "-c", "open('/files/pauses', 'w')\n" + _WATCH, "/files/pauses"]
+            databases.deploy(cluster, databases.pod_with_claims("files", [watcher], "files"))
+            (pauses,) = databases.in_volumes(cluster.data_dir, "pauses")
+            _fill_with_small_files(pauses.parent)
+            os.sync()
+            time.sleep(QUIET_SECONDS)
+            pauses.write_text("")
+            backup = _measure(sys.executable, "-m", "sextant", "backup", archive, "--data-dir", cluster.data_dir)
+            pause = max(map(float, pauses.read_text().split()))
+        finally:
+            cluster.stop()
+        restore = _measure(sys.executable, "-m", "sextant", "restore", archive, "--data-dir", directory / "restored")
+        packing = _measure("tar", "-C", pauses.parent, "-czf", directory / "theirs.tar.gz", ".")
+        unpacking = _measure("tar", "-xzf", directory / "theirs.tar.gz", f"--one-top-level={directory}/unpacked")
+    how = f"once, with {SMALL_FILES:,} files in a running pod's volume"
+    yield Result("backup.small-cpu", backup.cpu_seconds, "CPU s", how, packing.cpu_seconds, label="Backing up")
+    yield Result("backup.small-restore", restore.cpu_seconds, "CPU s", how, unpacking.cpu_seconds, label="Restoring")
+    yield Result("backup.small-pause", pause, "s", how, label="The pod's pause")
+    yield Result("backup.small-memory", restore.peak_mib, "MiB", "peak RSS", label="Memory of the restore")

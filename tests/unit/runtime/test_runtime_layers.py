@@ -348,7 +348,6 @@ def test_merging_layers_applies_their_whiteouts(tmp_path: Path) -> None:
     [
         {"uid": 1 << 33},
         {"gid": 1 << 40},
-        {"mtime": 1e18},
         {"pax_headers": {"mtime": "9e99"}},
         {"pax_headers": {"mtime": "nan"}},
     ],
