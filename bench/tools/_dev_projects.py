@@ -93,6 +93,14 @@ class Project:
         for name, text in (files | ({"go.mod": "module shop\n\ngo 1.21\n"} if self.is_go else {})).items():
             (folder / name).write_text(text)
 
+    def add_files(self, folder: Path, count: int) -> None:
+        """Add modules, a hundred to a package, and let the image have the whole folder."""
+        for number in range(count):
+            module = folder / f"packages/part{number // 100}/module{number}.py"
+            module.parent.mkdir(parents=True, exist_ok=True)
+            module.write_text(f"NUMBER = {number}\n")
+        (folder / "Dockerfile").write_text(_dockerfile(".", self.command))
+
     def add_tiltfile(self, folder: Path) -> None:
         """Set up live update. Go is compiled on the host and its binary is synced, as in Tilt's own example."""
         synced = "server" if self.is_go else self.source

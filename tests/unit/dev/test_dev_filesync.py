@@ -23,7 +23,8 @@ from sextant._tools.project.deploying.logs import LogFollower
 from sextant._tools.project.manifests import workloads
 from sextant._tools.project.sources.project import BuildKind, Source
 from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
-from sextant._tools.project.sync.planning import SyncedFile, outside_context, plan_files
+from sextant._tools.project.sources.watching import by_name
+from sextant._tools.project.sync.planning import SyncedFile, places_outside_context, plan_files
 from sextant._tools.project.sync.supervisor import SUPERVISOR, supervise
 
 DOCKERFILE = "FROM node\nWORKDIR /app\nCOPY package.json .\nRUN npm install\nCOPY . .\n"
@@ -113,7 +114,7 @@ COMMANDS = {
 def test_programs_that_reload_by_themselves_are_recognized(tmp_path, expected):
     fill(tmp_path, PROJECT_FILES)
     files = [tmp_path / name for name in PROJECT_FILES]
-    verdicts = {line: detect_reloading(shlex.split(line), {}, "/app", files) for line in COMMANDS[expected]}
+    verdicts = {line: detect_reloading(shlex.split(line), {}, "/app", by_name(files)) for line in COMMANDS[expected]}
     assert verdicts == dict.fromkeys(COMMANDS[expected], expected)
 
 
@@ -154,7 +155,8 @@ def test_watch_rules_replace_the_dockerfile(tmp_path):
     assert plan(artifact, "site.conf") == {"/etc/a.conf": SyncedFile(b"site.conf", restarts=True)}
     assert plan(artifact, "go.mod") is None
     fill(tmp_path, {"shared/c": "c"})
-    assert plan_files(artifact, outside_context(artifact.source)) == {"/lib/c": SyncedFile(b"c", restarts=False)}
+    outside = places_outside_context(artifact.source).snapshot()
+    assert plan_files(artifact, outside) == {"/lib/c": SyncedFile(b"c", restarts=False)}
 
 
 def test_a_restart_rule_works_under_a_bind_mount_and_copies_nothing(tmp_path):
@@ -182,7 +184,7 @@ def test_a_sync_leaves_volumes_alone(tmp_path):
 
 
 def test_a_sync_leaves_a_volume_alone_that_is_mounted_through_the_link(tmp_path):
-    artifact = SimpleNamespace(source=Source("web", tmp_path, BuildKind.GENERATED), process={}, snapshot={})
+    artifact = SimpleNamespace(source=Source("web", tmp_path, BuildKind.GENERATED), process={}, files_by_name={})
     container = Container(None, artifact, running_pod(volumeMounts=[{"mountPath": "/app/data"}]), {"name": "web"})
     files = dict.fromkeys(["/srv/app/data/shop.db", "/srv/app/a.js"], SyncedFile(b""))
     assert list(container.own_plan(files)) == ["/srv/app/a.js"]
@@ -248,8 +250,8 @@ async def test_a_last_line_without_a_line_feed_is_printed_and_a_long_one_is_brok
 
 async def test_inotify_reports_a_saved_file(tmp_path):
     saved = asyncio.Event()
-    with inotify.notifications(saved.set) as watch:
-        watch(tmp_path)
+    with inotify.watching(saved.set) as watcher:
+        watcher.add(tmp_path)
         fill(tmp_path, {"a": ""})
         assert await saved.wait()
 

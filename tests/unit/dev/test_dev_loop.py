@@ -63,7 +63,7 @@ class Session:
     async def settle(self):
         """Let the loop look at the folder several times, and return the number of rollouts so far."""
         for _ in range(5):
-            self.loop._seen = self.loop._scan()
+            await self.loop._rescan()
             await self.loop._update()
         return len(self.rollouts)
 

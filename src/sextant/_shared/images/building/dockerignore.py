@@ -38,6 +38,12 @@ class DockerIgnore:
                     f"{context / FILE_NAME}:{number}: bad pattern {text!r}: {error.msg}"
                 ) from error
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, DockerIgnore) and (self._context, self._rules) == (other._context, other._rules)
+
+    def __hash__(self) -> int:
+        return hash(self._context)
+
     @classmethod
     def load(cls, context: Path, file: Path | None = None) -> DockerIgnore:
         """Read ``file``, by default the build context's ``.dockerignore``. If there is none, nothing is excluded."""

@@ -106,9 +106,9 @@ class Watcher:
         """Wait until a file has changed or a container lacks edits, and the engine answers."""
         clock = SystemClock()
         wake = asyncio.Event()
-        with inotify.notifications(wake.set) as watch_folder:
+        with inotify.watching(wake.set) as watcher:
             for folder in {file.parent for files in self._seen.values() for file in files}:
-                watch_folder(folder)
+                watcher.add(folder)
             while True:
                 await clock.sleep(_SETTLE_SECONDS)
                 wake.clear()

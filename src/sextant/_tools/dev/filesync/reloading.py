@@ -65,15 +65,15 @@ class Reloading(enum.Enum):
 
 
 def detect_reloading(
-    command: Sequence[str], environment: Mapping[str, str], workdir: str, files: Sequence[Path]
+    command: Sequence[str], environment: Mapping[str, str], workdir: str, files: Mapping[str, Sequence[Path]]
 ) -> Reloading:
-    """Judge a container's ``command``. ``files`` are those of its build context, among which its scripts are found."""
+    """Judge a container's ``command``. ``files`` has those of its build context by name, for finding its scripts."""
     kinds = set(_CommandReader(environment, workdir, files).programs(list(command), _MAX_DEPTH))
     return min(kinds, key=lambda kind: kind.value, default=Reloading.NOTHING)
 
 
 class _CommandReader:
-    def __init__(self, environment: Mapping[str, str], workdir: str, files: Sequence[Path]) -> None:
+    def __init__(self, environment: Mapping[str, str], workdir: str, files: Mapping[str, Sequence[Path]]) -> None:
         self._environment = dict(environment)
         self._workdir = workdir
         self._files = files
@@ -169,7 +169,7 @@ class _CommandReader:
             pairs = zip(file.parts[::-1], wanted, strict=False)
             return next((count for count, (own, other) in enumerate(pairs) if own != other), 0), -len(file.parts)
 
-        file = max((file for file in self._files if file.name == wanted[0]), key=likeness, default=None)
+        file = max(self._files.get(wanted[0], ()), key=likeness, default=None)
         if file is None or file.is_symlink() or not file.is_file() or file.stat().st_size > _MAX_SCRIPT_BYTES:
             return ""
         return file.read_text(encoding="utf-8-sig", errors="replace")

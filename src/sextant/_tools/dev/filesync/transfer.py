@@ -73,7 +73,7 @@ class Container:
         environment = dict(line.partition("=")[::2] for line in process.get("Env") or ())
         environment |= {variable["name"]: variable.get("value", "") for variable in self._spec.get("env") or ()}
         workdir = self._spec.get("workingDir") or process.get("WorkingDir") or "/"
-        return detect_reloading(self._spec.get("args") or (), environment, workdir, list(self.artifact.snapshot))
+        return detect_reloading(self._spec.get("args") or (), environment, workdir, self.artifact.files_by_name)
 
     def own_plan(self, plan: SyncPlan) -> SyncPlan:
         """Decide for this container which of the files that no watch rule governs restart it.

@@ -23,7 +23,8 @@ from sextant._tools.dev.filesync.syncer import Syncer
 from sextant._tools.dev.filesync.transfer import UnreachableError
 from sextant._tools.dev.pipeline.failures import FailedStartError
 from sextant._tools.dev.pipeline.pipeline import Pipeline
-from sextant._tools.project.builds.building import Artifact, input_snapshot
+from sextant._tools.dev.pipeline.watched_files import WatchedFiles
+from sextant._tools.project.builds.building import Artifact
 from sextant._tools.project.builds.contents import Contents
 from sextant._tools.project.builds.release import Release
 from sextant._tools.project.copy_back.declarations import may_be_declared_data
@@ -32,21 +33,21 @@ from sextant._tools.project.deploying.logs import LogFollower, list_pods
 from sextant._tools.project.deploying.ports import Protocol
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.manifests import workloads
-from sextant._tools.project.manifests.rendering import input_files
-from sextant._tools.project.sources.project import Source
-from sextant._tools.project.sources.watching import Snapshot, changed_files, snapshot_of_files, take_snapshot
-from sextant._tools.project.sync.planning import SyncPlan, is_compiled, outside_context, plan_files
+from sextant._tools.project.sources.watching import Snapshot
+from sextant._tools.project.sync.planning import SyncPlan, is_compiled, plan_files
 
 logger = logging.getLogger("sextant.dev")
 
 _POLL_SECONDS = 0.1
 _NOTIFIED_POLL_SECONDS = 1.0
-"""The interval once inotify has been seen to report an edit."""
+"""The interval where inotify sees all edits, or once it has been seen to report one."""
 _NOTIFIED_PAUSE_SECONDS = 0.25
 _SETTLE_SECONDS = 0.015
 _SETTLE_ROUNDS = 20
 _IDLE_FACTOR = 10
 """A large tree is polled less often, so that polling takes a tenth of a processor at most."""
+_NOTIFIED_IDLE_FACTOR = 50
+"""The same where inotify sees all edits. A poll then finds only the rest, such as writes to a file that stays open."""
 _POD_POLL_SECONDS = 0.5
 _CLUSTER_POLL_SECONDS = 1.0
 _DATA_SECONDS = 5.0
@@ -80,31 +81,6 @@ def _publishing_advice(file: Path) -> str:
     return f"as with Compose, only a service's 'ports' are published: add them to {file.name}{merged}"
 
 
-@dataclass(frozen=True, slots=True)
-class _Scan:
-    """The state of all watched files. ``contents`` is None if a file that guides the search is broken."""
-
-    contents: Contents | None = None
-    manifests: Snapshot = field(default_factory=dict)
-    sources: list[tuple[Source, Snapshot]] = field(default_factory=list)
-    others: Snapshot = field(default_factory=dict)
-
-    def files_of(self, source: Source) -> Snapshot:
-        """Return the files of a source, which are looked at now if the scan did not know it."""
-        return next((files for known, files in self.sources if known == source), None) or _source_files(source)
-
-    def source_files(self) -> Snapshot:
-        return {file: state for _, files in self.sources for file, state in files.items()}
-
-    def folders(self) -> set[Path]:
-        snapshots = (self.manifests, self.others, *(files for _, files in self.sources))
-        return {file.parent for files in snapshots for file in files}
-
-
-def _source_files(source: Source) -> Snapshot:
-    return {**input_snapshot(source), **outside_context(source)}
-
-
 @dataclass(slots=True)
 class _Edits:
     """How a source has changed since its image was rolled out. A new container needs all of that."""
@@ -119,6 +95,11 @@ class _Edits:
     """The files that were edited since the latest build."""
     has_failed: bool = False
     """Whether a container did not take a sync, so that a rollout is due."""
+    baseline: Snapshot = field(init=False)
+    """All watched files as the containers have them without a sync."""
+
+    def __post_init__(self) -> None:
+        self.baseline = {**self.outside, **self.artifact.snapshot}
 
 
 class WatchLoop:
@@ -134,7 +115,8 @@ class WatchLoop:
         self._boundary = pipeline.options.boundary
         self._release: Release | None = None
         self._manifests: Snapshot = {}
-        self._seen = _Scan()
+        self._watched = WatchedFiles(pipeline.options, self._contents, self._watch_folder)
+        self._watcher: inotify.Watcher | None = None
         self._edits: dict[str, _Edits] = {}
         self._syncer = Syncer(pipeline.client, self._progress)
         self._own_writes = OwnWrites(self._boundary)
@@ -143,7 +125,11 @@ class WatchLoop:
         self._may_recover = False
         self._wake = asyncio.Event()
         self._poll_seconds = _POLL_SECONDS
-        self._idle_seconds = 0.0
+        self._rescanned_at = 0.0
+        self._rescan_seconds = 0.0
+        """How long the last look at all files took."""
+        self._refresh_seconds = 0.0
+        """The same for the last look at those that inotify has named."""
         self._data_due = 0.0
 
     async def run(self) -> None:
@@ -164,13 +150,15 @@ class WatchLoop:
     async def _watch(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_pods(LogFollower(self._pipeline.client, group, self._output)))
-            self._seen = await asyncio.to_thread(self._scan)
-            with inotify.notifications(self._wake.set) as watch_folder:
+            with inotify.watching(self._wake.set) as self._watcher:
+                await self._rescan()
                 while True:
                     if await self._try_update():
-                        for folder in await asyncio.to_thread(self._seen.folders):
-                            watch_folder(folder)
                         await self._wait_for_change()
+
+    def _watch_folder(self, folder: Path) -> None:
+        if self._watcher:
+            self._watcher.add(folder)
 
     def synced_sources(self) -> list[str]:
         """Return the sources whose containers got files since their images were rolled out."""
@@ -196,7 +184,7 @@ class WatchLoop:
         self._progress("waiting for the cluster to come back")
         while not await self._is_cluster_available():
             await self._clock.sleep(_CLUSTER_POLL_SECONDS)
-        self._seen = await asyncio.to_thread(self._scan)
+        await self._rescan()
         return True
 
     async def _is_cluster_available(self) -> bool:
@@ -212,29 +200,13 @@ class WatchLoop:
     def _contents(self) -> Contents:
         return self._pipeline.options.contents(is_local=self._pipeline.target.is_local)
 
-    def _scan(self, contents: Contents | None = None) -> _Scan:
-        """Take snapshots of the sources, the manifests, and the Compose file with its variables.
-
-        The folder is searched for them unless its ``contents`` are given.
-        """
-        options = self._pipeline.options
-        try:
-            contents = contents or self._contents()
-            offered = [build.source for build in contents.compose_builds]
-            built = self._release.project.sources if self._release else offered
-            watched = [*contents.candidates, *(source for source in built if source not in contents.candidates)]
-            sources = [(source, _source_files(source)) for source in watched]
-            settings = [*contents.compose.env_files, *contents.local_files]
-            others = snapshot_of_files(settings) if sources else take_snapshot(options.directory)
-            return _Scan(contents, self._scan_manifests(contents), sources, others)
-        except _FORESEEN as error:  # the update will report it
-            logger.debug("watching the whole folder: %s", error)
-        return _Scan(others={**take_snapshot(options.directory), **snapshot_of_files(list(options.manifests))})
-
-    def _scan_manifests(self, contents: Contents) -> Snapshot:
-        places = [*contents.manifest_places, *([contents.compose_file] if contents.compose_file else [])]
-        root = self._pipeline.options.directory
-        return {path: state for place in places for path, state in input_files(place, root).items()}
+    async def _rescan(self) -> set[Path]:
+        """Look at all files, and return those that have changed."""
+        began = self._clock.monotonic()
+        changed = await asyncio.to_thread(self._watched.rescan)
+        self._rescanned_at = self._clock.monotonic()
+        self._rescan_seconds = self._rescanned_at - began
+        return changed
 
     async def _wait_for_change(self) -> None:
         """Wait until the watched files have changed and writing has paused, a sync has failed, or a failure is over."""
@@ -243,22 +215,50 @@ class WatchLoop:
             if self._clock.monotonic() >= self._data_due:
                 await self._copy_data()
             # Even with notifications there is a pause, as a log or a database may be written all the time.
-            await self._clock.sleep(min(self._idle_seconds, _NOTIFIED_PAUSE_SECONDS))
-            is_notified = await self._is_woken(max(self._poll_seconds, self._idle_seconds))
-            for _ in range(_SETTLE_ROUNDS if is_notified else 0):
-                if not await self._is_woken(_SETTLE_SECONDS):
-                    break
-            began = self._clock.monotonic()
-            current = await asyncio.to_thread(self._scan, self._seen.contents if is_notified else None)
-            self._idle_seconds = _IDLE_FACTOR * (self._clock.monotonic() - began)
-            if current != self._seen:
-                files = current.source_files()
-                edited = changed_files(self._seen.source_files(), files) - self._copied(files)
+            await self._clock.sleep(min(_IDLE_FACTOR * self._refresh_seconds, _NOTIFIED_PAUSE_SECONDS))
+            is_notified = await self._is_woken(min(self._seconds_until_poll(), _NOTIFIED_POLL_SECONDS))
+            changed = await self._notified_changes() if is_notified else set()
+            if not self._seconds_until_poll():
+                changed |= await self._polled_changes()
+            if changed:
+                edited = {file for file in changed if not self._is_copied(file)}
                 if any(map(self._may_be_data, edited)):  # its sync would overwrite the container's version
                     await self._copy_data()
-                self._poll_seconds = _NOTIFIED_POLL_SECONDS if is_notified else self._poll_seconds
-                self._seen = current if is_notified else await self._settled(current)
                 return
+
+    def _is_all_notified(self) -> bool:
+        return self._watcher is not None and self._watcher.sees_all and self._watched.is_all_watched
+
+    def _seconds_until_poll(self) -> float:
+        if self._is_all_notified():
+            pause = max(_NOTIFIED_POLL_SECONDS, _NOTIFIED_IDLE_FACTOR * self._rescan_seconds)
+        else:
+            pause = max(self._poll_seconds, _IDLE_FACTOR * self._rescan_seconds)
+        return max(self._rescanned_at + pause - self._clock.monotonic(), 0.0)
+
+    async def _notified_changes(self) -> set[Path]:
+        """Wait until the notifications pause, and look at the files that they have named."""
+        assert self._watcher is not None, "the loop runs"
+        for _ in range(_SETTLE_ROUNDS):
+            if not await self._is_woken(_SETTLE_SECONDS):
+                break
+        began = self._clock.monotonic()
+        changed = await asyncio.to_thread(self._watched.refresh, self._watcher.take())
+        self._refresh_seconds = self._clock.monotonic() - began
+        if changed:
+            self._poll_seconds = _NOTIFIED_POLL_SECONDS
+        return changed
+
+    async def _polled_changes(self) -> set[Path]:
+        """Look at all files. If some have changed, look again until two looks agree."""
+        changed = latest = await self._rescan()
+        for _ in range(_SETTLE_ROUNDS):
+            if not latest:
+                break
+            await self._clock.sleep(2 * _SETTLE_SECONDS)
+            latest = await self._rescan()
+            changed = changed | latest
+        return changed
 
     def _may_be_data(self, file: Path) -> bool:
         if not self._may_have_data():
@@ -287,10 +287,10 @@ class WatchLoop:
         except _FORESEEN as error:
             self._progress(f"warning: files of ended pods wait for the next deployment: {one_sentence(error)}")
 
-    def _copied(self, files: Snapshot) -> set[Path]:
-        """Return those of the ``files`` that are as they came from a container."""
+    def _is_copied(self, file: Path) -> bool:
+        """Whether a file is as it came from a container."""
         copied = self._pipeline.data.copied if self._may_have_data() else {}
-        return {file for file, state in copied.items() if files.get(file) == state}
+        return file in copied and self._watched.state_of(file) == copied[file]
 
     def _failed(self) -> set[str]:
         return {name for name, edits in self._edits.items() if edits.has_failed}
@@ -303,52 +303,42 @@ class WatchLoop:
         self._wake.clear()
         return is_woken
 
-    async def _settled(self, scan: _Scan) -> _Scan:
-        """Scan again until two scans agree."""
-        for _ in range(_SETTLE_ROUNDS):
-            await self._clock.sleep(2 * _SETTLE_SECONDS)
-            previous = scan
-            scan = await asyncio.to_thread(self._scan, scan.contents)
-            if scan == previous:
-                break
-        return scan
-
     async def _update(self) -> None:
         release = self._release
-        scan = self._seen
+        watched = self._watched
         has_recovered = self._has_recovered
         self._has_recovered = False
-        stale = await self._sync_all(release, scan.contents) if release and scan.contents else set()
-        contents = await asyncio.to_thread(self._contents)
-        if contents != scan.contents:
-            scan = self._seen = await asyncio.to_thread(self._scan, contents)
-        is_edited = (
-            not release or bool(stale) or (scan.manifests, contents) != (self._manifests, release.project.contents)
-        )
+        contents = watched.contents
+        stale = await self._sync_all(release, contents) if release and contents else set()
+        if stale or watched.is_search_due or not contents:
+            contents = await asyncio.to_thread(watched.search)
+        manifests = watched.manifests
+        is_edited = not release or bool(stale) or (manifests, contents) != (self._manifests, release.project.contents)
         if is_edited or has_recovered:
             self._may_recover = False
             await self._redeploy(stale)
-            self._manifests = scan.manifests
+            self._manifests = manifests
             self._may_recover = is_edited  # once for each edit, as a workload may be ready only at times
 
     async def _redeploy(self, stale: set[str]) -> None:
         last = self._release
-        sources = [source for source, _ in self._seen.sources]
-        await asyncio.to_thread(self._own_writes.before_rollout, sources, self._seen.source_files())
+        watched = self._watched
+        await asyncio.to_thread(self._own_writes.before_rollout, watched.sources, watched.source_files())
         try:
             release = self._release = await self._pipeline.run(last, stale)
             self._own_writes.after_good_start()
         except FailedStartError as error:  # what works is followed and synced, and an edit may mend the rest
             release = self._release = error.release
             self._progress(f"error: {error}")
-            scan = await asyncio.to_thread(self._scan, self._seen.contents)
-            if output := await asyncio.to_thread(self._own_writes.after_failed_start, scan.source_files()):
+            present = await asyncio.to_thread(watched.present_source_files)
+            if output := await asyncio.to_thread(self._own_writes.after_failed_start, present):
                 names = min(output).name + (f" and {len(output) - 1} more" if len(output) > 1 else "")
                 self._progress(f"not trying again for changes of {names}, which a container seems to write")
+        watched.built = release.project.sources
         self._syncer.forget_other_builds(release)
         for name, artifact in release.artifacts.items():
             if not last or last.build_ids.get(name) != release.build_ids[name]:
-                files = self._seen.files_of(artifact.source)
+                files = (await asyncio.to_thread(watched.of, artifact.source)).files
                 context = artifact.source.directory
                 outside = {file: state for file, state in files.items() if not file.is_relative_to(context)}
                 self._edits[name] = _Edits(artifact, outside)
@@ -382,15 +372,15 @@ class WatchLoop:
     async def _sync(self, release: Release, name: str, contents: Contents) -> bool:
         """Sync the edits of the source ``name`` into its running containers. Return False if they take a rebuild."""
         edits = self._edits[name]
-        scan = self._seen
         source = edits.artifact.source
-        baseline = {**edits.outside, **edits.artifact.snapshot}
-        files = await asyncio.to_thread(scan.files_of, source)
-        changed = await asyncio.to_thread(lambda: self._own_writes.without_rewrites(changed_files(baseline, files)))
+        watched = await asyncio.to_thread(self._watched.of, source)
+        files = watched.files
+        differing = await asyncio.to_thread(watched.changed_since, edits.baseline)
+        changed = await asyncio.to_thread(self._own_writes.without_rewrites, differing)
         # Beside a kustomization or chart, any YAML file counts as a manifest, but may be the application's own.
         if source.directory not in contents.manifest_places:
-            changed -= scan.manifests.keys()
-        copied = self._copied(files) & changed
+            changed = {file for file in changed if file not in self._watched.manifests}
+        copied = set(filter(self._is_copied, changed))
         if release.has_failed(name):  # only a rollout shows that it works, and starts its dependents
             edits.has_failed |= self._own_writes.has_edit(changed - copied, files)
             return not edits.has_failed

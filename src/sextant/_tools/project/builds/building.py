@@ -9,6 +9,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 from sextant import __version__
@@ -41,7 +42,7 @@ from sextant._tools.project.sources.languages.template import APP
 from sextant._tools.project.sources.named_paths import check_recipe, check_requirements
 from sextant._tools.project.sources.project import BuildKind, Source, explain_no_sources
 from sextant._tools.project.sources.python_project import PORT, PythonProject
-from sextant._tools.project.sources.watching import CONFLICT_SUFFIX, Snapshot, snapshot_of_files, take_snapshot
+from sextant._tools.project.sources.watching import CONFLICT_SUFFIX, Places, Snapshot, by_name, snapshot_of_files
 from sextant._tools.project.trust.build_grants import granted_ssh, may_use_logins, with_copied_keys
 from sextant._tools.project.trust.sandbox import BuildSandbox
 
@@ -70,7 +71,7 @@ class BuildOptions:
     """The SSH sources that the user has named, which need no approval."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Artifact:
     """An image built from a source folder.
 
@@ -94,6 +95,11 @@ class Artifact:
     recipe_copies: tuple[tuple[Path, str], ...] = ()
     """The ``from`` and ``to`` of a recipe's ``files``."""
 
+    @cached_property
+    def files_by_name(self) -> Mapping[str, list[Path]]:
+        """The files of the ``snapshot``, by their names without a folder."""
+        return by_name(self.snapshot)
+
     @property
     def ports(self) -> list[int]:
         """The TCP ports that the image exposes, beginning with ``first_port``."""
@@ -114,8 +120,13 @@ class Artifact:
 def input_snapshot(source: Source) -> Snapshot:
     """Return the files that a build of the source can read: none that are withheld as secrets."""
     files = source_snapshot(source)
-    withheld = {source.directory / name for name in _withheld(source, files)}
-    return {file: state for file, state in files.items() if file not in withheld}
+    withheld = withheld_paths(source, files)
+    return {file: state for file, state in files.items() if file not in withheld} if withheld else files
+
+
+def withheld_paths(source: Source, files: Snapshot) -> set[Path]:
+    """Return those of a source's ``files`` that its build does not get, as they hold secrets."""
+    return {source.directory / name for name in _withheld(source, files)}
 
 
 def _withheld(source: Source, files: Snapshot) -> list[str]:
@@ -126,20 +137,21 @@ def _withheld(source: Source, files: Snapshot) -> list[str]:
 
 def source_snapshot(source: Source) -> Snapshot:
     """Return the files of a source that its ignore rules let through."""
+    return source_places(source).snapshot()
+
+
+def source_places(source: Source) -> Places:
+    """Return a source's folders with their ignore rules, and the files that say how it is built."""
     if source.kind is BuildKind.GENERATED:
         ignore = DockerIgnore(source.directory, ignore_rules(source.directory))
-        build_files = [source.directory / name for name in _BUILD_FILES]
-        return {**take_snapshot(source.directory, ignore), **snapshot_of_files(build_files)}
+        return Places([(source.directory, ignore)], [source.directory / name for name in _BUILD_FILES])
     names = (*_BUILD_FILES, *(() if source.kind is BuildKind.DOCKERFILE else python_project.BUILD_FILES))
     dockerfile = _dockerfile_of(source)
     own_rules = Path(f"{dockerfile}.dockerignore")
     rules = find_ignore_file(source.directory, dockerfile) if source.kind is BuildKind.DOCKERFILE else None
-    ignore = DockerIgnore.load(source.directory, rules)
-    build_files = [dockerfile, own_rules, *(source.directory / name for name in names)]
-    files = {**take_snapshot(source.directory, ignore), **snapshot_of_files(build_files)}
-    for folder in source.context_folders:
-        files |= take_snapshot(folder, DockerIgnore.load(folder))
-    return files
+    folders = [(source.directory, DockerIgnore.load(source.directory, rules))]
+    folders += [(folder, DockerIgnore.load(folder)) for folder in source.context_folders]
+    return Places(folders, [dockerfile, own_rules, *(source.directory / name for name in names)])
 
 
 def _dockerfile_of(source: Source) -> Path:

@@ -16,7 +16,7 @@ from sextant._tools.project.copy_back.declarations import may_be_declared_data
 from sextant._tools.project.sources.boundary import Boundary, OutsideProjectError
 from sextant._tools.project.sources.project import Source
 from sextant._tools.project.sources.watch_rules import WatchAction, WatchRule
-from sextant._tools.project.sources.watching import Snapshot, snapshot_of_files, take_snapshot
+from sextant._tools.project.sources.watching import Places, snapshot_of_files
 from sextant._tools.project.sync.paths import STATE
 
 MAX_BYTES = 8 << 20
@@ -47,14 +47,11 @@ class _RebuildError(Exception):
     """Only a rebuild can deliver an edit."""
 
 
-def outside_context(source: Source) -> Snapshot:
-    """Take a snapshot of the files that the source's watch rules cover outside its build context."""
-    files: dict[Path, tuple[int, ...]] = {}
-    for rule in (rule for rule in source.watch if not rule.path.is_relative_to(source.directory)):
-        is_folder = rule.path.is_dir()
-        ignore = DockerIgnore(rule.path, rule.ignore)
-        files |= take_snapshot(rule.path, ignore) if is_folder else snapshot_of_files([rule.path])
-    return {file: state for file, state in files.items() if not file.is_relative_to(source.directory)}
+def places_outside_context(source: Source) -> Places:
+    """Return the places of the source's watch rules that lie outside its build context, or above it."""
+    rules = [rule for rule in source.watch if not rule.path.is_relative_to(source.directory)]
+    folders = [(rule.path, DockerIgnore(rule.path, rule.ignore)) for rule in rules if rule.path.is_dir()]
+    return Places(folders, [rule.path for rule in rules if not rule.path.is_dir()])
 
 
 def plan_files(artifact: Artifact, edited: Collection[Path], copied: Collection[Path] = ()) -> SyncPlan | None:
