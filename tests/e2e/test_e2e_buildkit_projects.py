@@ -13,8 +13,8 @@ from unittest import mock
 
 import pytest
 
-from tests.support.clusters import Result, needs_node
-from tests.support.docker.buildkit import buildkit_engine, project, succeeds
+from tests.support.clusters import Result, needs_node, until
+from tests.support.docker.buildkit import buildkit_engine, processes_with, project, succeeds
 from tests.support.docker.dockerfiles.comparison import facts_from
 from tests.support.docker.engines import MIRROR, Engine, serving
 from tests.support.docker.images import IMAGE
@@ -312,6 +312,21 @@ def test_dev_builds_a_workload_and_keeps_it_at_the_next_run(engine):
     sextant(engine, folder, "dev --once --no-install --yes")
     assert pods() == first != ""
     sextant(engine, folder, "dev --delete --yes")
+
+
+@pytest.mark.parametrize("line", ["compose --yes build", "compose --yes up -d --build", "dev --yes --no-install"])
+@pytest.mark.parametrize("builder", ["buildkit", pytest.param("buildah", marks=needs_peer("buildah"))])
+def test_a_killed_command_takes_its_builder_and_the_step_along(engine, line, builder):
+    seconds = f"9{secrets.randbelow(10**8):08}"
+    folder = compose_project(engine, f"FROM {IMAGE}\nRUN exec sleep {seconds}")
+    variables = {"SEXTANT_DATA_DIR": str(engine.cluster.data_dir), "SEXTANT_BUILDER": builder}
+    command = ["env", f"--chdir={folder}", sys.executable, "-m", "sextant", *line.split()]
+    work = f"{engine.cluster.data_dir}/build-cache/v1/work-"
+    with engine.cluster.running(command, variables) as process:
+        until(lambda: processes_with(f"sleep\0{seconds}"), 120, "the step runs")
+        assert processes_with(work)
+        process.kill()
+    until(lambda: not (processes_with(seconds) or processes_with(work)), 30, "the builder and its step have ended")
 
 
 def test_composes_options_reach_the_steps(engine):

@@ -1,4 +1,7 @@
-"""Running an external build tool with streamed output. Cancelling the build stops the tool and all its children."""
+"""Running an external build tool with streamed output. Cancelling the build stops the tool and all its children.
+
+On Linux, they also get SIGTERM if this process is killed.
+"""
 
 import asyncio
 import contextlib
@@ -10,6 +13,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from sextant._shared.foundation.formats.lines import LineSplitter
+from sextant._shared.foundation.platform import lifelines
 from sextant._shared.foundation.terminal import without_sequences
 from sextant._shared.images.errors import InternalError
 
@@ -79,15 +83,27 @@ async def run_step(
         BuildError: it exited with a non-zero code; the message begins with ``title``.
 
     """
-    process = await asyncio.create_subprocess_exec(
-        *command,
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        cwd=directory,
-        env={**os.environ, **(env or {})},
-        start_new_session=True,
-    )
+    with lifelines.lifeline() as lifeline:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+            cwd=directory,
+            env={**os.environ, **(env or {})},
+            start_new_session=True,
+            pass_fds=[lifeline],
+        )
+        with contextlib.suppress(ProcessLookupError):  # it has ended already
+            lifelines.arm(lifeline, -process.pid, signal.SIGTERM)
+        last = await _follow(process, progress)
+    if process.returncode:
+        raise BuildError(f"{title} failed: {last[-1] if last else f'exit code {process.returncode}'}")
+    return last
+
+
+async def _follow(process: asyncio.subprocess.Process, progress: Progress | None) -> list[str]:
+    """Pass a tool's lines on until it has ended, and return the last ones."""
     assert process.stdout is not None
     last: deque[str] = deque(maxlen=_KEPT_LINES)
     try:
@@ -102,8 +118,6 @@ async def run_step(
     finally:
         if process.returncode is None:
             await _stop(process)
-    if process.returncode:
-        raise BuildError(f"{title} failed: {last[-1] if last else f'exit code {process.returncode}'}")
     return list(last)
 
 
