@@ -40,6 +40,7 @@ PROJECT: dict[str, object] = {
 }
 REBUILD = "up -d --build"
 BUILDKIT_STEP = re.compile(r"#\d+ \[.*\] COPY version")
+CLASSIC_STEP = re.compile(r"Step \d+/\d+ : COPY version")
 # One round, in its order: the name of the result, the command, and its label.
 STEPS = (
     ("up", "up -d", "`up -d`"),
@@ -65,9 +66,9 @@ def whole_cluster() -> AbstractContextManager[Engine]:
     return running(partial(sextant_on, systems=systems, more_programs=PROGRAMS))
 
 
-def docker_compose(engine: Engine, folder: Path, *words: str) -> Output:
-    """Run Docker's Compose as a plug-in of the current client, so that it builds with dockerd's BuildKit."""
-    return docker(engine, shlex.join(["compose", *words]), folder)
+def docker_compose(engine: Engine, folder: Path, *words: str, **variables: str) -> Output:
+    """Run Docker's Compose as a plug-in of the current client, so that it can build with dockerd's BuildKit."""
+    return docker(engine, shlex.join(["compose", *words]), folder, **variables)
 
 
 @dataclass
@@ -98,13 +99,14 @@ class Project:
         self.run(line)
         return (CLOCK.monotonic() - began) * 1000
 
-    def time_rebuild(self, version: int) -> float:
+    def time_rebuild(self, version: int, step: re.Pattern[str] = BUILDKIT_STEP, **variables: str) -> float:
+        """Return the milliseconds of a rebuild, whose output shows by a ``step`` that the right builder has run."""
         self.edit(version)
         began = CLOCK.monotonic()
-        done = self.compose(self.engine, self.folder, *REBUILD.split())
+        done = self.compose(self.engine, self.folder, *REBUILD.split(), **variables)
         elapsed = (CLOCK.monotonic() - began) * 1000
-        if done.code or not BUILDKIT_STEP.search(done.out + done.err):
-            raise RuntimeError(f"BuildKit has not built the image: {done.out}{done.err}")
+        if done.code or not step.search(done.out + done.err):
+            raise RuntimeError(f"the expected builder has not built the image: {done.out}{done.err}")
         if self.run("exec -T web cat /version") != str(version):
             raise RuntimeError("the edit has not reached the container")
         return elapsed
@@ -128,12 +130,15 @@ def verbs() -> Iterator[Result]:
             for name, line, _ in STEPS:
                 if line == REBUILD:
                     times[name].append([project.time_rebuild(version) for project in both])
+                    times[name][-1].append(both[1].time_rebuild(-version, CLASSIC_STEP, DOCKER_BUILDKIT="0"))
                 else:
                     times[name].append([project.milliseconds(line) for project in both])
-    how = f"four BusyBox services, one of them built by BuildKit; median of {ROUNDS} after one more"
-    for name, _, label in STEPS:
-        own, peer = map(statistics.median, zip(*times[name][1:], strict=True))
-        yield Result(f"compose.{name}", own, "ms", how, peer, label=label)
+    how = f"four BusyBox services, one of them built; median of {ROUNDS} after one more"
+    for name, line, label in STEPS:
+        own, *peers = map(statistics.median, zip(*times[name][1:], strict=True))
+        builders = "; the quicker of Docker's BuildKit ({:.0f} ms) and its classic builder ({:.0f} ms)"
+        details = builders.format(*peers) if line == REBUILD else ""
+        yield Result(f"compose.{name}", own, "ms", how + details, min(peers), label=label)
 
 
 def busy_seconds() -> float:
