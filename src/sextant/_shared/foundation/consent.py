@@ -42,7 +42,9 @@ def exit_code_of(error: Exception) -> int:
 
 def can_ask() -> bool:
     """Return whether standard input is a terminal. Text from a pipe or a file is no answer."""
-    return sys.stdin is not None and sys.stdin.isatty() and is_terminal(sys.stdin.fileno())
+    if sys.stdin is None or not sys.stdin.isatty():
+        return False
+    return sys.platform != "win32" or is_terminal(sys.stdin.fileno())
 
 
 def show_question(question: str) -> None:

@@ -273,7 +273,7 @@ def _build_arguments(dockerfile: Dockerfile) -> list[str]:
 @functools.cache
 def _version_of(buildah: str) -> tuple[int, ...]:
     """Return buildah's major and minor version."""
-    version = run_blocking(buildah, "--version").stdout
+    version = run_blocking(buildah, "--version", start_new_session=True).stdout
     return tuple(int(number) for number in re.findall(r"[0-9]+", version)[:2])
 
 
@@ -344,7 +344,7 @@ class _Buildah:
         storage, option = self._home / "storage", "--storage-driver=overlay"
         if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ or storage_drivers(storage):
             return
-        if not (await run_program(*self._command, option, "images")).code:
+        if not (await run_program(*self._command, option, "images", own_group=True)).code:
             self._command.append(option)
         else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
             await asyncio.to_thread(remove_tree, storage, ignore_errors=True)
@@ -490,7 +490,8 @@ class _Buildah:
         if any(
             step.keyword in ("HEALTHCHECK", "ONBUILD") for stage in dockerfile.stages for step in stage.instructions
         ):
-            inspected = await run_program(*self._command, "inspect", "--type=image", image_id, env=self._env)
+            command = [*self._command, "inspect", "--type=image", image_id]
+            inspected = await run_program(*command, env=self._env, own_group=True)
             if inspected.code:
                 raise BuildError(f"buildah inspect failed: {inspected.err.decode(errors='replace').strip()}")
             own = orjson.loads(inspected.out)["Docker"]["config"]

@@ -34,6 +34,6 @@ async def ulimit_options(builder: str) -> list[str]:
 
 async def _configured_limits(builder: str) -> list[str]:
     """Return the names of the limits that the builder has defaults for. Its help shows them, from whichever file."""
-    usage = (await run_program(builder, "build", "--help")).out.decode(errors="replace")
+    usage = (await run_program(builder, "build", "--help", own_group=True)).out.decode(errors="replace")
     defaults = re.search(r"--ulimit .*\(default \[(.*)\]\)", usage)
     return re.findall(r"(\w+)=", defaults[1]) if defaults else []

@@ -11,6 +11,6 @@ Three processes take part in a command::
 - The *worker* checks that it is as good as a new process of this client (``fitness``), and runs the command.
 
 If the client is not served, it runs the command itself. A worker may also *hand back* a command that turns out to need
-the client's terminal or input, and the client then runs it from the start. So only commands that have changed nothing
-at such a point are served.
+what only the client has, and the client then runs it from the start. So only commands that can be repeated at such a
+point are served (``guards``).
 """

@@ -1,6 +1,6 @@
 """The client. Its imports are most of a served command's time, so it uses C modules such as ``_socket``."""
 
-# ruff: noqa: PTH111, PTH208, SIM105 - pathlib and contextlib take longer to import than the rest together
+# ruff: noqa: PTH111, PTH123, PTH208, SIM105 - pathlib and contextlib take longer to import than the rest together
 
 import _locale
 import _signal  # type: ignore[import-not-found]
@@ -8,12 +8,14 @@ import _socket
 import marshal
 import os
 import sys
+import time
 
 from sextant._tools.cli.fork_server import protocol
 
 SWITCH_VARIABLE = "SEXTANT_FORK_SERVER"
 _ANSWER_SECONDS = 1.0
-_FORWARDED = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGTSTP")
+_STOP_POLL_SECONDS = 0.001
+_FORWARDED = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGTSTP", "SIGWINCH")
 _CREDENTIALS_BYTES = 12
 
 
@@ -134,6 +136,7 @@ def _follow(connection: _socket.socket, pid: int, descriptors: list[int]) -> Non
 def _forward_signals_until_reply(connection: _socket.socket, pid: int) -> tuple[bytes, list[int]]:
     """Return the worker's last message, and the signals that were passed on to it."""
     signals: list[int] = []
+    has_lent_terminal = False
 
     def send(number: int) -> None:
         try:
@@ -144,8 +147,14 @@ def _forward_signals_until_reply(connection: _socket.socket, pid: int) -> tuple[
     def forward(number: int, _frame: object) -> None:
         if number == _signal.SIGTSTP:  # the kernel drops it for a process without a terminal
             send(_signal.SIGSTOP)
+            if has_lent_terminal:
+                _wait_until_stopped(pid)  # or it could still take keys that are meant for the shell
             _raise_unhandled(number)
+            if has_lent_terminal:
+                _wait_for_foreground()
             send(_signal.SIGCONT)
+        elif number == _signal.SIGWINCH:  # it ends no process
+            send(number)
         else:
             signals.append(number)
             send(number)
@@ -156,11 +165,51 @@ def _forward_signals_until_reply(connection: _socket.socket, pid: int) -> tuple[
             _signal.signal(number, forward)
     connection.settimeout(None)
     reply = connection.recv(2)
-    if reply == protocol.HANDED_BACK:
-        connection.recv(1)  # until the worker has ended, and its locks are free
+    if reply == protocol.WANTS_TERMINAL:
+        _wait_for_foreground()
+        has_lent_terminal = True
+        reply = _answer(connection, reply)
+    if reply == protocol.HANDED_BACK or has_lent_terminal:
+        _answer(connection, b"")  # until the worker has ended: its locks are free, and it reads no further key
     for number, handler in earlier.items():
         _signal.signal(number, handler)
     return reply, signals
+
+
+def _answer(connection: _socket.socket, message: bytes) -> bytes:
+    """Send a message, if there is one, and return the worker's next one. That is empty once the worker has ended."""
+    try:
+        if message:
+            connection.sendall(message)
+    except ConnectionError:  # it may have sent its last message before
+        pass
+    try:
+        return connection.recv(2)
+    except ConnectionError:
+        return b""
+
+
+def _wait_until_stopped(pid: int) -> None:
+    """Wait until no thread of a process runs or waits for input. No signal tells that of another's child."""
+    try:
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            while _state_of(f"/proc/{pid}/task/{thread}") in (b"R", b"S"):
+                time.sleep(_STOP_POLL_SECONDS)
+    except FileNotFoundError, ProcessLookupError:  # it has just ended
+        pass
+
+
+def _state_of(task: str) -> bytes:
+    with open(f"{task}/stat", "rb") as file:
+        return file.read().rpartition(b") ")[2][:1]
+
+
+def _wait_for_foreground() -> None:
+    """Read no bytes from the terminal, at which the kernel stops a background job until it is in the foreground."""
+    try:
+        os.read(0, 0)
+    except OSError:  # the terminal has hung up, or the job has no shell that could continue it
+        pass
 
 
 def _raise_unhandled(number: int) -> None:

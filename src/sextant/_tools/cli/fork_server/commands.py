@@ -7,7 +7,7 @@ _COMPOSE_VERBS = frozenset({"ps", "logs", "ls", "images", "port", "top", "volume
 _COMPOSE_FLAGS = frozenset(
     {"-f", "--file", "-p", "--project-name", "--profile", "--env-file", "--project-directory", "--data-dir"}
 )
-_PLAIN_UP_FLAGS = frozenset({"-d", "--detach", "--wait", "--no-deps", "--no-build", "--remove-orphans"})
+_DETACHING_FLAGS = frozenset({"-d", "--detach", "--wait"})
 
 
 def is_served(argv: list[str]) -> bool:
@@ -15,14 +15,17 @@ def is_served(argv: list[str]) -> bool:
     name, words = argv[0].rpartition("/")[2], argv[1:]
     if name in ("sextant", "__main__.py") and _from_verb(words, _RESOURCE_FLAGS)[0] in _RESOURCE_VERBS:
         return True
-    return _compose_words(argv)[0] in _COMPOSE_VERBS or is_plain_up(argv)
+    return _compose_words(argv)[0] in _COMPOSE_VERBS or is_detached_up(argv) or is_exec(argv)
 
 
-def is_plain_up(argv: list[str]) -> bool:
-    """Whether this is a ``compose up -d`` that may find nothing to do. It is handed back as soon as it finds work."""
+def is_detached_up(argv: list[str]) -> bool:
+    """Whether this is a ``compose up`` that returns. Run again after any of its steps, it does what is left."""
     verb, *words = _compose_words(argv)
-    flags = {word for word in words if word.startswith("-")}
-    return verb == "up" and flags <= _PLAIN_UP_FLAGS and not flags.isdisjoint({"-d", "--detach", "--wait"})
+    return verb == "up" and not _DETACHING_FLAGS.isdisjoint(words)
+
+
+def is_exec(argv: list[str]) -> bool:
+    return _compose_words(argv)[0] == "exec"
 
 
 def _compose_words(argv: list[str]) -> list[str]:

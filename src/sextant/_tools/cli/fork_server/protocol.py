@@ -4,14 +4,16 @@
 2. The worker answers with its pid, or closes the connection.
 3. The client sends one byte with descriptors: a lifeline, its folder, and its open files. The lifeline is a pipe, at
    whose end the kernel kills the worker.
-4. The worker sends ``HANDED_BACK``, or ``ENDED`` and a byte with the exit code. If it dies, it sends nothing.
+4. Before the worker uses the client's terminal, it sends ``WANTS_TERMINAL``. The client repeats that once it is the
+   foreground job.
+5. The worker sends ``HANDED_BACK``, or ``ENDED`` and a byte with the exit code. If it dies, it sends nothing.
 """
 
 import sys
 
 SOCKET_NAME, WAKE_SOCKET_NAME = "commands.sock", "commands-wake.sock"
 """In the data directory's ``run``. A datagram to the second makes the supervisor start the server."""
-HANDED_BACK, ENDED = b"b", b"e"
+HANDED_BACK, ENDED, WANTS_TERMINAL = b"b", b"e", b"t"
 NUMBER_BYTES = 4
 MOST_DESCRIPTORS = 128
 _FLAGS_WITHOUT_EFFECT = ("safe_path", "dont_write_bytecode")

@@ -18,8 +18,9 @@ MODULES = (
     *(f"cli.commands.{name}" for name in ("get", "describe", "logs", "wait", "api_resources", "apply", "delete")),
     *(f"cli.kubectl.{name}" for name in ("get", "describer", "apply", "delete", "podlogs")),
     "cli.commands.compose",
-    *(f"compose.commands.{name}" for name in ("ps", "logs", "up")),
-    "compose.convergence.creation",
+    *(f"compose.commands.{name}" for name in ("ps", "logs", "up", "execute")),
+    "compose.containers.executing",
+    *(f"compose.convergence.{name}" for name in ("creation", "approvals", "cluster.builds", "cluster.services")),
 )
 """What the usual commands import from ``_tools``. A worker imports any other module itself."""
 

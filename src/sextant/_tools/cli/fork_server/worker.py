@@ -1,7 +1,4 @@
-"""The worker: takes on the client's state, runs the command, and hands back what only the client can do.
-
-It learns of such a step from Python's audit events, which come before the step. So no command needs to know of this.
-"""
+"""The worker: takes on the client's state, runs the command, and hands back what only the client can do."""
 
 import atexit
 import contextlib
@@ -11,67 +8,34 @@ import locale
 import os
 import signal
 import socket
-import stat
 import sys
 import time
-from collections.abc import Callable
 from typing import Any, NoReturn
 
 from sextant._shared.foundation import exit_codes
-from sextant._tools.cli.fork_server import commands, protocol
+from sextant._shared.foundation.platform import lifelines
+from sextant._tools.cli.fork_server import protocol
+from sextant._tools.cli.fork_server.guards import Guard, guard_for
 from sextant._tools.cli.fork_server.handshake import Order
 from sextant._tools.cli.main import main
 from sextant._tools.cli.tools import shorten_exit
 
-_NEW_PROCESS = frozenset({"subprocess.Popen", "os.exec", "os.posix_spawn", "os.spawn", "os.system", "os.fork"})
-"""A child, such as a credential plug-in, may ask at the terminal, and the worker has none."""
-_WORK_OF_UP = frozenset({"sextant.engine.change", "tempfile.mkdtemp", "tempfile.mkstemp"})
-_PLAIN_UP_SECONDS = 0.5
-"""After this time ``up`` is taken to be waiting for a service, and its user should see that."""
 _FAILED_LAST_FLUSH = 120
 """Python's own exit code for that."""
-
-type HandBack = Callable[[], NoReturn]
-
-
-class _Held:
-    """Output that is held back, so that a command that is handed back does not print it twice.
-
-    That is all output of a plain ``up``. Another command's warnings wait until it connects or writes its result.
-    """
-
-    def __init__(self, *, is_up: bool) -> None:
-        self.is_up = is_up
-        self.is_released = False
-        self.pieces: list[tuple[int, bytes]] = []
-
-    def release(self) -> None:
-        pieces, self.pieces, self.is_released = self.pieces, [], True
-        for descriptor, data in pieces:
-            with open(descriptor, "wb", closefd=False) as file:
-                file.write(data)
 
 
 def run(order: Order, connection: socket.socket) -> NoReturn:
     """Run the command, and leave by ``SystemExit``, as a new process would."""
     channel = _take_descriptors(order, connection)
-
-    def hand_back() -> NoReturn:
-        os.write(channel, protocol.HANDED_BACK)
-        os._exit(0)
-
+    guard = guard_for(order.request["argv"], channel)
     try:
         _take_state(order.request, order.umask)
     except locale.Error:
-        hand_back()
-    held = _Held(is_up=commands.is_plain_up(sys.argv))
-    _open_streams(order.request["streams"], hand_back, held)
-    if held.is_up:
-        signal.signal(signal.SIGALRM, lambda *_: hand_back())
-        signal.setitimer(signal.ITIMER_REAL, _PLAIN_UP_SECONDS)
-    sys.addaudithook(_guard(hand_back, held))
+        guard.hand_back()
+    _open_streams(order.request["streams"], guard)
+    guard.install()
     code = exit_codes.FAILURE
-    atexit.register(lambda: _finish(code, held, channel))  # first, so that it runs last
+    atexit.register(lambda: _finish(code, guard, channel))  # first, so that it runs last
     try:
         main()
     except SystemExit as ending:
@@ -104,9 +68,7 @@ def _move_aside(descriptor: int, wanted: list[int]) -> int:
 
 def _die_with_client(lifeline: int) -> None:
     """Have the kernel kill this process when the pipe's writer is gone. That works even while it is stopped."""
-    fcntl.fcntl(lifeline, fcntl.F_SETOWN, os.getpid())
-    fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
-    fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC | os.O_NONBLOCK)
+    lifelines.arm(lifeline, os.getpid(), signal.SIGKILL)
     with contextlib.suppress(BlockingIOError):
         os.read(lifeline, 1)
         os._exit(0)
@@ -127,39 +89,38 @@ def _take_state(request: dict[str, Any], umask: int) -> None:
 
 
 class _Input(io.FileIO):
-    """Standard input, which must stay unread for the client."""
+    """Standard input. What is read through Python's buffer could not be handed back, so that stays unread."""
 
-    def __init__(self, hand_back: HandBack) -> None:
+    def __init__(self, guard: Guard) -> None:
         super().__init__(0, closefd=False)
-        self._hand_back = hand_back
+        self._guard = guard
 
-    def _use(self, *_: object) -> NoReturn:
-        self._hand_back()
+    def fileno(self) -> int:
+        self._guard.before_input()
+        return super().fileno()
 
-    read = readall = readinto = fileno = _use
+    def _read(self, *_: object) -> NoReturn:
+        self._guard.hand_back()
+
+    read = readall = readinto = _read
 
 
-class _HeldOutput(io.FileIO):
-    """Standard output or error, which only collects until ``held`` is released."""
+class _Output(io.FileIO):
+    """Standard output or error, of which the guard may hold some back."""
 
-    def __init__(self, descriptor: int, held: _Held) -> None:
+    def __init__(self, descriptor: int, guard: Guard) -> None:
         super().__init__(descriptor, "w", closefd=False)
-        self._held = held
+        self._guard = guard
 
     def write(self, data: Any) -> int:
-        if self.fileno() == 1 and not self._held.is_up:
-            self._held.release()
-        if self._held.is_released:
-            return super().write(data)
-        self._held.pieces.append((self.fileno(), bytes(data)))
-        return len(data)
+        return len(data) if self._guard.holds(self.fileno(), data) else super().write(data)
 
 
-def _open_streams(settings: list[dict[str, Any]], hand_back: HandBack, held: _Held) -> None:
+def _open_streams(settings: list[dict[str, Any]], guard: Guard) -> None:
     """Make ``sys.stdin``, ``sys.stdout`` and ``sys.stderr`` as Python has made them in the client."""
-    buffers: list[Any] = [io.BufferedReader(_Input(hand_back))]
+    buffers: list[Any] = [io.BufferedReader(_Input(guard))]
     for descriptor in (1, 2):
-        file = _HeldOutput(descriptor, held)
+        file = _Output(descriptor, guard)
         buffers.append(file if settings[descriptor]["write_through"] else io.BufferedWriter(file))
     for name, buffer, options in zip(("stdin", "stdout", "stderr"), buffers, settings, strict=True):
         stream = io.TextIOWrapper(buffer, newline="\n", **options)
@@ -167,14 +128,13 @@ def _open_streams(settings: list[dict[str, Any]], hand_back: HandBack, held: _He
         setattr(sys, f"__{name}__", stream)
 
 
-def _finish(code: int, held: _Held, channel: int) -> NoReturn:
+def _finish(code: int, guard: Guard, channel: int) -> NoReturn:
     """Write what is left, and let the client exit. Freeing this process's memory takes longer, so that comes after."""
-    signal.setitimer(signal.ITIMER_REAL, 0)
     try:
         for stream in (sys.stderr, sys.stdout):
             if not stream.closed:
                 stream.flush()
-        held.release()
+        guard.release_output()
     except OSError as error:
         code = _FAILED_LAST_FLUSH
         with contextlib.suppress(OSError):
@@ -191,29 +151,3 @@ def _let_go(channel: int) -> None:
             with contextlib.suppress(OSError):  # the listing's own is closed already
                 os.close(int(name))
     os.chdir("/")
-
-
-def _guard(hand_back: HandBack, held: _Held) -> Callable[[str, tuple[Any, ...]], None]:
-    is_up = held.is_up
-    refused = _NEW_PROCESS | _WORK_OF_UP if is_up else _NEW_PROCESS
-
-    def audit(event: str, arguments: tuple[Any, ...]) -> None:
-        if event in refused or (event == "open" and _is_pipe_or_device(arguments[0])):
-            hand_back()
-        if is_up and event == "socket.__new__" and arguments[1] in (socket.AF_INET, socket.AF_INET6):
-            hand_back()  # the API server or a registry
-        if not is_up and event == "socket.connect":
-            held.release()
-
-    return audit
-
-
-def _is_pipe_or_device(path: Any) -> bool:
-    """Whether this is a terminal, or something else that can be read only once."""
-    if isinstance(path, int) or os.fsdecode(path) == os.devnull:
-        return False
-    try:
-        mode = os.stat(path).st_mode  # noqa: PTH116 - it may be bytes
-    except OSError, ValueError:
-        return False
-    return stat.S_ISFIFO(mode) or stat.S_ISCHR(mode)

@@ -205,7 +205,7 @@ class Engine:
     ) -> Stream:
         """Return once the reply's head is there: a ``wait`` or ``events`` misses nothing from then on."""
         if method not in ("GET", "HEAD"):
-            sys.audit("sextant.engine.change", method, path)  # the fork server's worker leaves it to its client
+            sys.audit("sextant.engine.change", method, path)  # for the fork server's guards
         fields = {"Host": "docker", "Connection": "close", **(headers or {})}
         with contextlib.ExitStack() as on_failure:
             connection = on_failure.enter_context(socket.socket(socket.AF_UNIX))

@@ -58,7 +58,7 @@ def relay(
             restore.enter_context(handling([signal.SIGWINCH], lambda _: Background(resize)))
             Background(resize)
         if has_stdin:
-            Background(partial(_copy_input, stream.connection))
+            Background(partial(_copy_input, sys.stdin.fileno(), stream.connection))
         copy(stream)
 
 
@@ -78,9 +78,9 @@ def _resize(engine: Engine, process: str) -> None:
             engine.post(f"{process}/resize", {"h": size[0], "w": size[1]})
 
 
-def _copy_input(connection: socket.socket) -> None:
+def _copy_input(descriptor: int, connection: socket.socket) -> None:
     try:
-        while piece := os.read(0, 1 << 16):
+        while piece := os.read(descriptor, 1 << 16):
             connection.sendall(piece)
     finally:
         connection.shutdown(socket.SHUT_WR)
