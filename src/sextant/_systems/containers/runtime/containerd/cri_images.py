@@ -75,7 +75,7 @@ class CRIImages:
                 if not is_withdrawn and (image := images.get(record["criImage"])):
                     shown.setdefault(image.id, set()).add(record["name"])
                     if (labels := _labels(record["labels"], image)) != record["labels"]:
-                        storage.put_image(CRI_NAMESPACE, {**record, "labels": labels})
+                        storage.show_derived_labels(CRI_NAMESPACE, {**record, "labels": labels})
                 elif record["criImage"]:
                     storage.delete_image(CRI_NAMESPACE, record["name"])
             for image in images.values():

@@ -23,16 +23,17 @@ _TEMPORARY_LEASE = "buildkit/lease.temporary"
 class Table:
     """The records of one kind. A change is durable when its method returns. Callers never modify a record in place.
 
-    The exceptions are BuildKit's temporary leases, which change dozens of times in each build. BuildKit deletes them
-    when it starts, so they need not outlast a power cut.
+    Two kinds need not outlast a power cut, and change dozens of times in each build. BuildKit deletes its temporary
+    leases when it starts. And the names of the CRI's images are derived anew when the runtime starts.
     """
 
-    def __init__(self, directory: Path, must_store: Callable[[str], bool]) -> None:
+    def __init__(self, directory: Path, must_store: Callable[[str], bool], is_deriving: Callable[[], bool]) -> None:
         self.kind = directory.name
         self.on_release: Callable[[], None] = lambda: None
         """Called when a record is deleted, since what it referred to may now be garbage."""
         self._directory = directory
         self._must_store = must_store
+        self._is_deriving = is_deriving
         self._records: dict[str, dict[str, JSONObject]] = {}
         self._batched: set[tuple[str, str]] = set()
         if presence.exists(directory):
@@ -90,6 +91,10 @@ class Table:
             self._store(namespace, key, record)
         self._records.setdefault(namespace, {})[key] = record
 
+    def replace_in_memory(self, namespace: str, key: str, record: JSONObject) -> None:
+        """Change a record in a way that is derived again when the runtime starts."""
+        self._records[namespace][key] = record
+
     def store_all(self, namespace: str) -> None:
         """Store a namespace's records as one file, which takes one sync however many they are."""
         if records := self._records.get(namespace):
@@ -97,7 +102,7 @@ class Table:
             self._batched.update((namespace, key) for key in records)
 
     def _store(self, namespace: str, key: str, record: JSONObject | None) -> None:
-        files = self._unsynced_files if record and _is_temporary(record) else self._files
+        files = self._files if record is None or self._needs_sync(record) else self._unsynced_files
         files.put(_file_name(namespace, key), {"namespace": namespace, "key": key, "value": record})
 
     def delete(self, namespace: str, key: str) -> None:
@@ -106,10 +111,14 @@ class Table:
             self._store(namespace, key, None)
         elif presence.exists(self._directory):
             self._files.delete(_file_name(namespace, key))
-            if not _is_temporary(record):
+            if self._needs_sync(record):
                 fsync_dir(self._directory)
         del self._records[namespace][key]
         self.on_release()
+
+    def _needs_sync(self, record: JSONObject) -> bool:
+        is_derived_name = self._is_deriving() and "criImage" in record
+        return not (is_derived_name or _is_temporary(record))
 
 
 class Records:
@@ -124,7 +133,7 @@ class Records:
 
     def table(self, kind: str) -> Table:
         if kind not in self.tables:
-            self.tables[kind] = Table(self._directory / kind, self._must_store)
+            self.tables[kind] = Table(self._directory / kind, self._must_store, lambda: self._is_deriving)
         return self.tables[kind]
 
     @contextmanager

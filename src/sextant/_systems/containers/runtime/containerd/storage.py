@@ -140,6 +140,11 @@ class Storage:
         if is_update:
             self.has_garbage.set()
 
+    def show_derived_labels(self, namespace: str, image: JSONObject) -> None:
+        """Update an image whose record differs only in the labels that the CRI's image store decides."""
+        self.images.replace_in_memory(namespace, image["name"], image)
+        self.daemon.events.publish(namespace, "/images/update", image)
+
     def delete_image(self, namespace: str, name: str) -> None:
         self.images.delete(namespace, name)
         self.daemon.events.publish(namespace, "/images/delete", {"name": name})

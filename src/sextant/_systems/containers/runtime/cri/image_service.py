@@ -107,11 +107,14 @@ class ImageService:
         name = str(request.get("name") or "")
         async with self._images.lease():
             found = await asyncio.to_thread(import_archive, path, self._content, self._host, name)
-            for digest, _ in found:
+            names: dict[str, list[str]] = {}
+            for digest, references in found:  # an archive lists an image once for each name
+                names.setdefault(digest, []).extend(references)
+            for digest in names:
                 await self._images.unpack(self._images.describe(digest))
-            images = [self._images.add(digest, references) for digest, references in found]
+            images = [self._images.add(digest, references) for digest, references in names.items()]
             self._images.pin_newest(images)
-        distinct = {image.id: image for image in images}  # an archive lists an image once for each name
+        distinct = {image.id: image for image in images}  # several manifests may have one config
         return {"images": [image.to_cri() for image in distinct.values()]}
 
     async def PinImage(self, request: Message) -> Message:

@@ -177,8 +177,9 @@ class ImageStore:
         A tag that named another image moves to this one.
         """
         image = self.describe(manifest_digest)
-        for reference in references:
-            self._name(image, reference)
+        former_holders = {other.id: other for reference in references for other in self._name(image, reference)}
+        for other in former_holders.values():
+            self._records.put(other.id, other.to_record())
         self._images[image.id] = image
         self._records.put(image.id, image.to_record())
         self.on_change()
@@ -219,17 +220,17 @@ class ImageStore:
     def _claim(self, image: Image) -> Path:
         return self.claims / f"{image.id.replace(':', '-')}.json"
 
-    def _name(self, image: Image, reference: str) -> None:
+    def _name(self, image: Image, reference: str) -> list[Image]:
+        """Give an image a name, and return the images that have lost it."""
         parsed = parse_reference(reference)
+        name = str(parsed)
         names = image.digests if parsed.digest else image.tags
-        if str(parsed) not in names:
-            names.append(str(parsed))
-        if parsed.digest:
-            return
-        for other in self.all():
-            if other.id != image.id and str(parsed) in other.tags:
-                other.tags.remove(str(parsed))
-                self._records.put(other.id, other.to_record())
+        if name not in names:
+            names.append(name)
+        holders = [other for other in self.all() if other.id != image.id and name in other.tags]
+        for other in holders:
+            other.tags.remove(name)
+        return holders
 
     def remove(self, image: Image) -> None:
         """Remove an image and all its references; ``collect`` frees its unshared content."""

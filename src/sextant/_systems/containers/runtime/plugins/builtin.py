@@ -22,7 +22,7 @@ from sextant._systems.containers.runtime.cri.runtime_service import RuntimeServi
 from sextant._systems.containers.runtime.cri.stats import StatsService
 from sextant._systems.containers.runtime.crun.handler import Crun
 from sextant._systems.containers.runtime.image.collector import GarbageCollector
-from sextant._systems.containers.runtime.image.differ import Differ
+from sextant._systems.containers.runtime.image.differ import Differ, WarmDiffer
 from sextant._systems.containers.runtime.image.sharing import BorrowedImageStore, LentImageStore
 from sextant._systems.containers.runtime.image.snapshots import Snapshotter, has_native_snapshots
 from sextant._systems.containers.runtime.image.store import ImageStore
@@ -257,6 +257,13 @@ async def _cri(_: JSONObject, deps: Deps) -> Endpoint:
     return endpoint
 
 
+def _differ(_: JSONObject, deps: Deps) -> Differ:
+    context: Context = deps["context"]
+    differ = WarmDiffer(context.host)
+    context.cleanup.push_async_callback(differ.close)
+    return differ
+
+
 def _plugin(
     type_: str, id_: str, create: Create, *requires: str, config: Callable[[], Any] = dict
 ) -> Factory[Any, Any]:
@@ -267,7 +274,7 @@ BUILTIN = (
     _plugin("content", "content", _content),
     _plugin("snapshotter", "overlayfs", partial(_snapshotter, "overlayfs")),
     _plugin("snapshotter", "native", partial(_snapshotter, "native")),
-    _plugin("differ", "streaming", lambda _config, _deps: Differ()),
+    _plugin("differ", "streaming", _differ),
     _plugin("image-verifier", "bindir", _bindir, config=BindirVerifier),
     _plugin("runtime", "runc", _runc),
     _plugin("runtime", "crun", _crun),

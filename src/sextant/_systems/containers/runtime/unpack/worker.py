@@ -1,6 +1,6 @@
-"""The unpack worker: one process per layer, so that parsing runs beside the daemon and with few capabilities.
+"""The unpack worker: a process for a layer at a time, so that parsing runs beside the daemon with few capabilities.
 
-Reads a request as JSON from standard input, writes a result or ``{"error": …}`` to standard output.
+For each line of JSON on standard input, it writes a line with the result or ``{"error": …}`` to standard output.
 """
 
 import ctypes
@@ -63,18 +63,22 @@ def drop_capabilities() -> None:
     libc.capset(header, data)  # without root there is nothing to drop, and the call may fail
 
 
-def main() -> int:
-    request = orjson.loads(sys.stdin.buffer.read())
-    drop_capabilities()
+def _answer(request: dict[str, Any]) -> dict[str, Any]:
     blob = Path(request["blob"])
     pieces = follow_pieces(blob, Path(request["ingest"]), request["size"]) if "ingest" in request else None
     try:
-        result = unpack_layer(blob, Path(request["target"]), request["diffID"], pieces)
+        return unpack_layer(blob, Path(request["target"]), request["diffID"], pieces)
     except ImageError as problem:
-        result = {"error": str(problem), "kind": "image"}
+        return {"error": str(problem), "kind": "image"}
     except OSError as problem:
-        result = {"error": f"{problem.strerror}: {problem.filename or request['target']}", "kind": "system"}
-    sys.stdout.buffer.write(orjson.dumps(result))
+        return {"error": f"{problem.strerror}: {problem.filename or request['target']}", "kind": "system"}
+
+
+def main() -> int:
+    drop_capabilities()
+    for line in sys.stdin.buffer:
+        sys.stdout.buffer.write(orjson.dumps(_answer(orjson.loads(line)), option=orjson.OPT_APPEND_NEWLINE))
+        sys.stdout.buffer.flush()
     return 0
 
 
