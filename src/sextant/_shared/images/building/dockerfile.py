@@ -288,6 +288,10 @@ class Dockerfile:
         """Return what the build copies or mounts of the context, as it is written. ``ONBUILD`` may read more."""
         return {path for stage in self.needed_stages() for step in stage.instructions for path in context_paths(step)}
 
+    def may_run(self) -> bool:
+        """Whether one of its own instructions or triggers may start a process."""
+        return any(step.keyword in ("RUN", "ONBUILD") for stage in self.stages for step in stage.instructions)
+
     def own_triggers(self) -> list[str]:
         """Return the ``ONBUILD`` instructions of its own stages that the build runs."""
         parents = filter(None, (self._stage(stage.base, stage) for stage in self.needed_stages()))

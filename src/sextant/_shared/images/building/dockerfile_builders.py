@@ -410,7 +410,7 @@ class _Buildah:
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
         caches = self._temporary / "cache-files" if dialect.shows_lock_files else None
-        isolation = await asyncio.to_thread(network.write_settings) if _may_run(dockerfile) else None
+        isolation = await asyncio.to_thread(network.write_settings) if dockerfile.may_run() else None
         options += runtime_options(work, caches, isolation)
         options += [*await asyncio.to_thread(network.builder_options), *self._cache.buildah_options]
         options += [f"--ignorefile={ignore_file}"] if presence.exists(ignore_file) else []
@@ -589,11 +589,6 @@ class _Buildah:
         image = LocalImage(content, Descriptor.of(OCI_MANIFEST, data))
         self._cache.remember_layers(image)
         return image
-
-
-def _may_run(dockerfile: Dockerfile) -> bool:
-    """Whether a Dockerfile that includes its base images' triggers may start a process."""
-    return any(step.keyword in ("RUN", "ONBUILD") for stage in dockerfile.stages for step in stage.instructions)
 
 
 def _first_steps(base: JSONObject) -> list[str]:

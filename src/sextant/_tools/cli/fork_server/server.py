@@ -20,6 +20,7 @@ MODULES = (
     "cli.commands.compose",
     *(f"compose.commands.{name}" for name in ("ps", "logs", "up", "execute")),
     "compose.containers.executing",
+    "project.trust.asking",
     *(f"compose.convergence.{name}" for name in ("creation", "approvals", "cluster.builds", "cluster.services")),
 )
 """What the usual commands import from ``_tools``. A worker imports any other module itself."""

@@ -73,16 +73,19 @@ def up(settings: Settings, options: UpOptions) -> int | None:
     if options.no_start:
         _create_only(backend, options)
         return None
-    services = backend.create(options)
-    if not definition.services:
+    if options.detach or options.wait:
+        _up_detached(backend, options)
         return None
-    if not (options.detach or options.wait):
-        return AttachedUp(backend, options, services).run()
-    starter = Starter(backend, services)
-    starter.start(options.wait_timeout)
+    services = backend.create(options)
+    return AttachedUp(backend, options, services).run() if definition.services else None
+
+
+def _up_detached(backend: ContainerBackend, options: UpOptions) -> None:
+    with backend.creating(options) as services:
+        starter = Starter(backend, services)
+        starter.start(options.wait_timeout)
     if options.wait:
         starter.wait_until_healthy(options.wait_timeout)
-    return None
 
 
 def _apply_flags(backend: ContainerBackend, creation: Creation) -> Definition:

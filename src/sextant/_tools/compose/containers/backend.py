@@ -4,7 +4,7 @@ The everyday commands must start quickly, so a method imports what only it needs
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
@@ -134,16 +134,23 @@ class ContainerBackend(ContainerLifecycle):
 
     def create(self, creation: Creation) -> list[Service[Container]]:
         """Get the approvals and images of the chosen services, and make or replace their containers. Start none."""
+        with self.creating(creation) as services:
+            return services
+
+    @contextmanager
+    def creating(self, creation: Creation) -> Iterator[list[Service[Container]]]:
+        """Like ``create``, but what only tidies up goes on during the block."""
         from sextant._tools.compose.convergence.creation import Convergence
 
         assert self.project.definition is not None, "a command that creates containers has files"
         self.project.output.builds_use_stdout = not creation.one_off
         chosen = self.chosen(self.project.definition, creation)
         self._convergence = Convergence(self, self.with_inherited_dependencies(chosen), creation)
-        containers = [one for one in self._convergence.run() if one.service in chosen]
-        for scaled_to_zero in set(self.inherited) - {one.service for one in containers}:
-            self._remove_running_mark(scaled_to_zero)
-        return services_of(containers)
+        with self._convergence.running() as converged:
+            containers = [one for one in converged if one.service in chosen]
+            for scaled_to_zero in set(self.inherited) - {one.service for one in containers}:
+                self._remove_running_mark(scaled_to_zero)
+            yield services_of(containers)
 
     def prepare_run(self, creation: Creation) -> list[Service[Container]]:
         return self.create(creation)

@@ -5,8 +5,9 @@ replaces another. Only then are the old ones stopped, so a setting that the engi
 The exceptions have to make way first: the containers of a volume or network that is replaced, and ``dev``'s workloads.
 """
 
+import contextlib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
 
@@ -89,6 +90,21 @@ class Convergence:
 
     def run(self) -> list[Container]:
         """Return the services' containers."""
+        with self.running() as containers:
+            return containers
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[list[Container]]:
+        """Yield the services' containers. The images of earlier builds are removed while the block starts them."""
+        containers = self._converge()
+        removal = Background(self._images.remove_replaced)
+        try:
+            yield containers
+        finally:
+            removal.join()
+        removal.result()
+
+    def _converge(self) -> list[Container]:
         project = self._project
         self._networks.require_external()
         self._volumes.declare_external()
@@ -119,7 +135,6 @@ class Convergence:
         has_stopped |= self._retire(changes)
         handle_orphans(self._backend, self._creation.timeout, has_flag=self._creation.remove_orphans)
         self._networks.remove_renamed()
-        self._images.remove_replaced()
         if has_stopped or any(change.new for change in changes.values()):
             self._existing = project.containers(all=True, one_offs=True)
         adopt_volumes(project, mounted(self._existing) | set(self._volumes.names.values()))

@@ -79,13 +79,13 @@ class UpdateRecorder:
                 self._unwritten |= update_entry("build", source.name, update)
 
         async def keep_renewing() -> None:
+            await asyncio.shield(self.flush())  # the build does not wait for it
             async for attempt in every(_RENEW_SECONDS, "renewal of a build record", clock, logger):
                 with attempt:
                     renew()
                     await asyncio.shield(self.flush())  # a write that is cut off could arrive after the outcome
 
         renew()
-        await self.flush()
         renewing = asyncio.create_task(keep_renewing(), name="build record")
         try:
             yield

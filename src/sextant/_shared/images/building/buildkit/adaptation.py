@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from sextant._shared.images.building.dockerfile import INDEX_ARGUMENTS, Dockerfile, Instruction, Scope
@@ -40,7 +40,8 @@ class Adaptation:
         self.added_flags: set[str] = set()
         self.images: dict[str, LocalImage] = {}
         """The base images, by the names of their contexts."""
-        self._read_settings(ignore, with_logins=with_logins)
+        if _may_run(dockerfile, bases.values()):
+            self._read_settings(ignore, with_logins=with_logins)
         self._name_images(bases)
         environments = {name: _environment_of(image) for name, image in bases.items()}
         dockerfile.rewritten(self._add_mounts, environments)
@@ -104,6 +105,11 @@ class Adaptation:
 def context_name(image: str) -> str:
     """Return the name of the context that BuildKit takes in place of an image: its familiar name."""
     return re.sub(r"^((index\.)?docker\.io/)?(library/(?!.*/))?|:latest$", "", image)
+
+
+def _may_run(dockerfile: Dockerfile, bases: Iterable[LocalImage]) -> bool:
+    """Whether a build may start a process, by a step of its own or by a base image's trigger."""
+    return dockerfile.may_run() or any(image.config().process.get("OnBuild") for image in bases)
 
 
 def _is_set(name: str, scope: Scope) -> bool:

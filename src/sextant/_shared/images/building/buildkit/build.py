@@ -35,6 +35,8 @@ from sextant._shared.images.local import LocalImage
 from sextant._shared.images.oci.manifest import Descriptor, parse_manifest
 
 _STORE = "bases"
+_FORMAT = "oci-mediatypes=true,compression=gzip,compression-level=1"
+"""At gzip's usual level, compressing a program takes a good part of the time of compiling an edit into it."""
 _MAX_SECRET_BYTES = 500 << 10
 _HOST_NETWORK_REFUSED = "network.host is not allowed"
 _ONLY_FOR_BUILDAH = re.compile(r"unexpected key '(z|relabel|consistency|bind-propagation)'", re.IGNORECASE)
@@ -106,7 +108,7 @@ class BuildKitBuild:
         command += self._network_options(servers)
         folder = str(cache.content.blobs.absolute()).replace('"', '""')
         exporter = f'type=sextant-blobs,"folder={folder}",shared-key={context_id(self._request.context)}'
-        command += [f"--output={exporter},oci-mediatypes=true", f"--metadata-file={metadata}"]
+        command += [f"--output={exporter},{_FORMAT}", f"--metadata-file={metadata}"]
         transcript = Transcript(cache.progress, self._adaptation.added_flags)
         try:
             await run_step(f"building {self._dockerfile.path}", command, transcript.take, env=_QUIET)
