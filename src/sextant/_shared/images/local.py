@@ -1,7 +1,6 @@
 """Images in a local content store, loaded from and saved to archives and registries."""
 
 import asyncio
-import gzip
 import hashlib
 import io
 import posixpath
@@ -15,6 +14,7 @@ from typing import IO, Any
 
 import msgspec
 import zstandard
+from isal import igzip
 
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.reporting import report_warning
@@ -145,7 +145,7 @@ def open_layer(blob: Path) -> Iterator[tarfile.TarFile]:
         if file.peek(4).startswith(zstandard.FRAME_HEADER):
             plain = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
         elif file.peek(2).startswith(b"\x1f\x8b"):
-            plain = gzip.GzipFile(fileobj=file)
+            plain = igzip.GzipFile(fileobj=file)  # type: ignore[no-untyped-call]
         with tarfile.open(fileobj=plain, mode="r|") as archive:
             yield archive
 

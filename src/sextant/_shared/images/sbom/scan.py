@@ -5,12 +5,12 @@ import os
 import posixpath
 import re
 import tarfile
-import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import zstandard
+from isal import isal_zlib
 
 from sextant._shared.foundation.files import presence
 from sextant._shared.images.errors import ImageError
@@ -48,7 +48,7 @@ def scan_image(image: LocalImage, coverage: Coverage | None = None) -> list[Pack
         room = MAX_BYTES - sum(map(len, files.values()))
         try:
             added, hidden = _read_layer(image.content.path(layer.digest), room)
-        except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error, zstandard.ZstdError) as problem:
+        except (tarfile.TarError, EOFError, gzip.BadGzipFile, isal_zlib.error, zstandard.ZstdError) as problem:
             raise ImageError(f"layer {layer.digest} cannot be read: {problem}") from problem
         files = {
             path: data

@@ -1,11 +1,12 @@
 """The files in which two builds of a source differ, so that a compiled program can be synced instead of rolled out."""
 
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
 from typing import NamedTuple
 
 from sextant._shared.images.local import LocalImage, open_layer
-from sextant._shared.images.oci.manifest import Descriptor
 from sextant._shared.images.oci.platform import host_platform
 from sextant._tools.project.copy_back import names
 from sextant._tools.project.sync.planning import MAX_FILES, SyncedFile, SyncPlan
@@ -32,8 +33,8 @@ def plan_image_update(old: LocalImage, new: LocalImage) -> SyncPlan | None:
     shared = next((index for index, (one, other) in pairs if one.digest != other.digest), len(old_layers))
     if len(old_layers) != len(new_layers) or sum(layer.size for layer in new_layers[shared:]) > MAX_BYTES:
         return None
-    before = _members(old, old_layers[shared:])
-    after = _members(new, new_layers[shared:])
+    before = _members(tuple(old.content.path(layer.digest) for layer in old_layers[shared:]))
+    after = _members(tuple(new.content.path(layer.digest) for layer in new_layers[shared:]))
     if before is None or after is None:
         return None
     plan = SyncPlan()
@@ -48,12 +49,16 @@ def plan_image_update(old: LocalImage, new: LocalImage) -> SyncPlan | None:
     return plan if len(plan) <= MAX_FILES else None
 
 
-def _members(image: LocalImage, layers: Sequence[Descriptor]) -> dict[str, _Member] | None:
-    """Return the entries of ``layers`` other than directories, by path; None if they are too large."""
+@lru_cache(maxsize=1)
+def _members(layers: tuple[Path, ...]) -> Mapping[str, _Member] | None:
+    """Return the entries of ``layers`` other than directories, by path; None if they are too large.
+
+    The last result is kept, as one edit's new layers are the next one's old layers. A blob's name is its digest.
+    """
     members = {}
     size = 0
     for layer in layers:
-        with open_layer(image.content.path(layer.digest)) as archive:
+        with open_layer(layer) as archive:
             for info in (info for info in archive if not info.isdir()):
                 if (size := size + info.size) > MAX_BYTES:
                     return None

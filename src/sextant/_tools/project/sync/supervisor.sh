@@ -15,6 +15,7 @@ PROBATION=1000
 PROVEN=200
 STOP_GRACE=$((${SEXTANT_STOP_SECONDS:-1} * 100))
 KILL_WAIT=100
+TAR_RECORD=10240
 
 read_clock() {
     read -r now _ </proc/uptime
@@ -277,7 +278,9 @@ apply() {
     umask 022
     incoming=$state/incoming.$$
     trap '"$box" rm -rf "$incoming"' EXIT
-    "$box" mkdir "$incoming" && "$box" head -c "$1" | "$box" tar -xmo -C "$incoming" -f - || exit
+    # The input may stay open after the archive, which consists of whole records. "head -c" would copy byte by byte.
+    "$box" mkdir "$incoming" &&
+        "$box" dd bs=$TAR_RECORD count=$(($1 / TAR_RECORD)) iflag=fullblock 2>/dev/null | "$box" tar -xmo -C "$incoming" -f - || exit
     has_changed= must_restart=
     while read -r number effect path; do
         path=${path%/} content=$incoming/$number
