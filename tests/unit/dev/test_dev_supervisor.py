@@ -212,3 +212,15 @@ def test_a_file_that_cannot_be_written_fails_the_sync(sandbox):
     code, lines = sandbox.apply({sandbox.app / "below": SyncedFile(b"", restarts=True)})
     assert code != 0
     assert str(sandbox.app) in lines[0]
+
+
+@pytest.mark.parametrize("size", [1, 65536, 300_000, 320_000])  # the last archive is five times 64 KiB
+def test_an_archive_of_any_size_is_installed_although_the_input_stays_open(sandbox, size):
+    content = os.urandom(size)
+    archive = pack({str(sandbox.app): SyncedFile(content)})
+    command = [*sandbox.supervisor, "apply", str(len(archive))]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
+        process.stdin.write(archive)
+        process.stdin.flush()
+        assert process.wait(60) == 0
+    assert sandbox.app.read_bytes() == content

@@ -15,7 +15,6 @@ PROBATION=1000
 PROVEN=200
 STOP_GRACE=$((${SEXTANT_STOP_SECONDS:-1} * 100))
 KILL_WAIT=100
-TAR_RECORD=10240
 
 read_clock() {
     read -r now _ </proc/uptime
@@ -272,15 +271,19 @@ restart() {
     return 0
 }
 
+# Copies the $1 bytes of a tar archive from standard input, which may stay open. "head -c" would go byte by byte.
+read_archive() {
+    "$box" dd bs=65536 count=$(($1 / 65536)) iflag=fullblock 2>/dev/null
+    "$box" dd bs=512 count=$(($1 % 65536 / 512)) iflag=fullblock 2>/dev/null
+}
+
 # The archive's "index" has a line "NUMBER restart|keep PATH/" for each file. The member NUMBER is its content; without
 # one, the file is deleted. Prints "changed NUMBER" for each file that differed, and "restarted".
 apply() {
     umask 022
     incoming=$state/incoming.$$
     trap '"$box" rm -rf "$incoming"' EXIT
-    # The input may stay open after the archive, which consists of whole records. "head -c" would copy byte by byte.
-    "$box" mkdir "$incoming" &&
-        "$box" dd bs=$TAR_RECORD count=$(($1 / TAR_RECORD)) iflag=fullblock 2>/dev/null | "$box" tar -xmo -C "$incoming" -f - || exit
+    "$box" mkdir "$incoming" && read_archive "$1" | "$box" tar -xmo -C "$incoming" -f - || exit
     has_changed= must_restart=
     while read -r number effect path; do
         path=${path%/} content=$incoming/$number
