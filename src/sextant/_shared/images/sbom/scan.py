@@ -8,6 +8,7 @@ import tarfile
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
+from typing import Any
 
 import zstandard
 from isal import isal_zlib
@@ -21,6 +22,8 @@ from sextant._shared.images.sbom.gobinary import go_packages
 from sextant._shared.images.sbom.packages import Package, find_packages, tells_of_packages
 
 MAX_BYTES = 256 << 20
+_ISAL: Any = isal_zlib  # its stubs call the error class an instance
+_DAMAGE = (tarfile.TarError, EOFError, gzip.BadGzipFile, _ISAL.error, zstandard.ZstdError)
 _WHITEOUT, _OPAQUE = ".wh.", ".wh..wh..opq"
 _PYTHON_LIBRARY = re.compile(r"((?:.*/)?)lib(?:64)?/python([23]\.[0-9]+)t?/os\.py")
 _Finding = bytes | list[Package]
@@ -48,7 +51,7 @@ def scan_image(image: LocalImage, coverage: Coverage | None = None) -> list[Pack
         room = MAX_BYTES - sum(map(len, files.values()))
         try:
             added, hidden = _read_layer(image.content.path(layer.digest), room)
-        except (tarfile.TarError, EOFError, gzip.BadGzipFile, isal_zlib.error, zstandard.ZstdError) as problem:
+        except _DAMAGE as problem:
             raise ImageError(f"layer {layer.digest} cannot be read: {problem}") from problem
         files = {
             path: data
