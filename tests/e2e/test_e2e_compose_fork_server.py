@@ -122,8 +122,8 @@ def test_a_served_command_has_the_same_output_and_exit_code(running, words, code
     assert any(is_served() for _ in range(10))
 
 
-def test_an_exec_that_finds_no_container_is_handed_back_in_silence(running):
-    assert "NOBODY_SETS_THIS" in running.both("compose -p other exec web true").err
+def test_an_exec_that_finds_no_container_is_handed_back(running):
+    assert "is not running" in running.both("compose -p other exec web true").err
     assert not running.was_warm
 
 
