@@ -15,6 +15,7 @@ from sextant._tools.project.builds.options import DevOptions
 from sextant._tools.project.builds.updates import UpdateRecorder
 from sextant._tools.project.errors import DevError
 from sextant._tools.project.sources.project import BuildKind, Source
+from tests.support.waits import until
 
 SECRETS = BuildSecrets({"env": b"LICENCE='plum tree'\n"})
 WEB = Source("web", Path(), BuildKind.DOCKERFILE, build_args={"NPM_TOKEN": "quince", "MODE": "test"}, secrets=SECRETS)
@@ -38,6 +39,7 @@ def written(client, kind):
 async def fail_build(recorder, error):
     with pytest.raises(type(error)):
         async with recorder.building([WEB]):
+            await until(lambda: recorder._client.patch.await_count)  # the record is written beside the build
             raise error
 
 
