@@ -37,10 +37,13 @@ def written(client, kind):
 
 
 async def fail_build(recorder, error):
-    with pytest.raises(type(error)):
+    async def build():
         async with recorder.building([WEB]):
             await until(lambda: recorder._client.patch.await_count)  # the record is written beside the build
             raise error
+
+    with pytest.raises(type(error)):
+        await build()
 
 
 async def test_an_error_is_kept_without_secrets_and_colours(client, recorder):
