@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable
 
 from sextant._shared.foundation.component import Host
+from sextant._systems.containers.runtime.errors import CRIError
 
 logger = logging.getLogger("sextant.runtime.cri")
 
@@ -17,10 +18,12 @@ async def complete[T](host: Host, work: Awaitable[T], name: str) -> T:
         try:
             value = await work
         except Exception as problem:
-            if result.done():
-                logger.exception("%s failed after its client had gone", name)
-            else:
+            if not result.done():
                 result.set_exception(problem)
+            elif isinstance(problem, CRIError):
+                logger.info("%s, whose client has gone: %s: %s", name, problem.code, problem)
+            else:
+                logger.exception("%s failed after its client had gone", name)
         else:
             if not result.done():
                 result.set_result(value)
