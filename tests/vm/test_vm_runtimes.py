@@ -118,8 +118,10 @@ def node(guest: Guest, request: pytest.FixtureRequest) -> Iterator[Node]:
     node.ok("sextant up --detach --only node; sextant image load /opt/hello.tar")
     node.ok(f"sextant apply -f -; {WAIT} --for=condition=Ready pod/hardened", HARDENED_POD)
     yield node
-    assert_clean_stop(guest, f"{node.data}/logs", node.user)
-    guest.ok(f"rm -rf {node.data} ~{node.user}/limited ~{node.user}/watched")
+    try:
+        assert_clean_stop(guest, f"{node.data}/logs", node.user)
+    finally:
+        guest.ok(f"rm -rf {node.data} ~{node.user}/limited ~{node.user}/watched")
     guest.ok(eventually("! find /sys/fs/cgroup -name 'sextant-node-*' -o -name 'pod*' | grep ."))
 
 
