@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from sextant._systems.containers.runtime.crun.mounts import with_propagation
 from sextant._systems.containers.runtime.errors import InvalidArgumentError
 from sextant._systems.containers.runtime.pods.containers import stop_signal_number
 from sextant._systems.containers.runtime.spec import capabilities, mounts
@@ -310,3 +311,9 @@ def test_the_limits_of_a_controller_that_is_not_delegated_are_left_out():
     assert oci_resources(asked, clamps) == {"cpu": {"shares": 2}, "memory": {"limit": 5}}
     clamps = HostLimits(ALL, withheld_controllers=frozenset({"cpu", "cpuset"}))
     assert oci_resources(asked, clamps) == {"memory": {"limit": 5}}
+
+
+def test_under_crun_a_bind_mount_passes_no_mounts_back_unless_it_asks_to():
+    mounts = [{"options": options} for options in (["rbind", "ro"], ["rbind", "rshared"], ["nosuid"])]
+    options = [with_propagation(mount)["options"] for mount in mounts]
+    assert options == [["rbind", "ro", "rslave"], ["rbind", "rshared"], ["nosuid"]]

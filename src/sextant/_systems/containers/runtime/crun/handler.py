@@ -8,7 +8,7 @@ import orjson
 from sextant._shared.foundation.linux.cgroups import CgroupTree
 from sextant._shared.foundation.linux.privileges import is_in_user_namespace
 from sextant._systems.containers.runtime.crun.devices import deny_console
-from sextant._systems.containers.runtime.crun.mounts import require_mount_points, with_inherited_flags
+from sextant._systems.containers.runtime.crun.mounts import require_mount_points, with_inherited_flags, with_propagation
 from sextant._systems.containers.runtime.tasks.runc import Runc
 
 _OWN_ANNOTATIONS: Final = ("run.oci.", "module.wasm.image/")
@@ -37,7 +37,7 @@ class Crun(Runc):
         spec: dict[str, Any] = orjson.loads(file.read_bytes())
         annotations = spec.get("annotations") or {}
         spec["annotations"] = {key: value for key, value in annotations.items() if not key.startswith(_OWN_ANNOTATIONS)}
-        spec["mounts"] = [with_inherited_flags(mount) for mount in spec["mounts"]]
+        spec["mounts"] = [with_propagation(with_inherited_flags(mount)) for mount in spec["mounts"]]
         require_mount_points(spec["mounts"])
         rules = spec["linux"].get("resources", {}).get("devices")
         if rules and not rules[0]["allow"] and _TUN not in rules:

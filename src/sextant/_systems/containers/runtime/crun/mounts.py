@@ -12,6 +12,9 @@ from sextant._systems.containers.runtime.errors import InternalError
 
 _FLAGS: Final = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 _OWN_FLAGS: Final = {*_FLAGS, "rro", "suid", "dev", "exec"}
+_PROPAGATIONS: Final = frozenset(
+    ("private", "rprivate", "slave", "rslave", "shared", "rshared", "unbindable", "runbindable")
+)
 
 
 def _is_bind(mount: JSONObject) -> bool:
@@ -25,6 +28,16 @@ def with_inherited_flags(mount: JSONObject) -> JSONObject:
     flags = os.statvfs(mount["source"]).f_flag
     inherited = [name for name, bit in _FLAGS.items() if flags & bit]
     return mount | {"options": [*(option for option in mount["options"] if option != "rw"), *inherited]}
+
+
+def with_propagation(mount: JSONObject) -> JSONObject:
+    """Make a bind mount that names no propagation a slave, as it is under runc.
+
+    crun would leave it a peer of a shared source, so the node would get what the container mounts below it.
+    """
+    if not _is_bind(mount) or not _PROPAGATIONS.isdisjoint(mount["options"]):
+        return mount
+    return mount | {"options": [*mount["options"], "rslave"]}
 
 
 def require_mount_points(mounts: Sequence[JSONObject]) -> None:
