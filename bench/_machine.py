@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import os
 import shutil
+import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
@@ -14,6 +15,15 @@ from sextant._shared.foundation.clock import SystemClock
 CLOCK = SystemClock()
 SECONDS = 2.0
 _TICKS = os.sysconf("SC_CLK_TCK")
+SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE") or 1)
+"""What the sizes of a scenario are multiplied by."""
+# A small parent, since a process inherits the peak memory of the one that starts it.
+_MEASURE = """
+import os, sys
+_, status, usage = os.wait4(os.posix_spawnp(sys.argv[1], sys.argv[1:], os.environ), 0)
+print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss * 1024 / 1e6)
+sys.exit(os.waitstatus_to_exitcode(status))
+"""
 
 
 async def rate(writers: int, work: Callable[[int], Awaitable[object]]) -> float:
@@ -47,6 +57,11 @@ def scratch() -> Iterator[Path]:
         yield path
     finally:
         shutil.rmtree(path)
+
+
+def command_cost(*command: str) -> list[str]:
+    """Return a command line that runs ``command``, and then prints its CPU seconds and its peak memory in MB."""
+    return [sys.executable, "-S", "-c", _MEASURE, *command]
 
 
 def peak_megabytes(pid: int) -> float:

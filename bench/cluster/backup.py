@@ -16,17 +16,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench import Peer, Result, Scenario
-from bench._machine import scratch
+from bench._machine import SCALE, command_cost, scratch
 from sextant._cluster.capture.ledger import QUIET_SECONDS
 from sextant._shared.foundation.files.trees import tree_usage
 from tests.support import written_databases as databases
 from tests.support.clusters import Cluster, network_namespace
 
-_FACTOR = float(os.environ.get("SEXTANT_BENCH_SCALE") or 1)
-TOTAL_MIB = int(2048 * _FACTOR)
-SMALL_FILES = int(200_000 * _FACTOR)
+TOTAL_MIB = int(2048 * SCALE)
+SMALL_FILES = int(200_000 * SCALE)
 ROUNDS = 3
-_SCALE = max(1, TOTAL_MIB // 150)
+_PGBENCH_SCALE = max(1, TOTAL_MIB // 150)
 """Each unit of pgbench's scale is 15 MB."""
 _WATCH = """
 import sys, time
@@ -37,18 +36,11 @@ while True:
         with open(sys.argv[1], "a") as file:
             print(gap, file=file)
 """
-# A small parent, since a process inherits the peak memory of the one that starts it.
-_MEASURE = """
-import os, sys
-_, status, usage = os.wait4(os.posix_spawnp(sys.argv[1], sys.argv[1:], os.environ), 0)
-print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
-sys.exit(os.waitstatus_to_exitcode(status))
-"""
 
 
 class _Cost(NamedTuple):
     cpu_seconds: float
-    peak_mib: float
+    peak_megabytes: float
 
 
 def scenarios() -> list[Scenario]:
@@ -61,7 +53,7 @@ def scenarios() -> list[Scenario]:
 
 
 def _measure(*command: object) -> _Cost:
-    printed = subprocess.check_output([sys.executable, "-S", "-c", _MEASURE, *map(str, command)])
+    printed = subprocess.check_output(command_cost(*map(str, command)))
     return _Cost(*map(float, printed.split()))
 
 
@@ -83,7 +75,7 @@ def live() -> Iterator[Result]:
         try:
             cluster.start("--only", "node")
             commands = [
-                databases.postgres_command(_SCALE, 64),
+                databases.postgres_command(_PGBENCH_SCALE, 64),
                 [str(databases.PYTHON), "-c", _WATCH, "/postgres/pauses"],
             ]
             databases.deploy(cluster, databases.pod_with_claims("postgres", commands, "postgres", "files"))
@@ -119,8 +111,8 @@ def _back_up(cluster: Cluster) -> Iterator[Result]:
     yield Result("backup.cpu", cpu, "CPU s", f"median of {ROUNDS}", peer_cpu, label="Writing the archive")
     yield Result("backup.size", archive.stat().st_size / 1e6, "MB", "the last archive", theirs.stat().st_size / 1e6)
     yield Result("backup.verify", _measure(*backup, "--verify").cpu_seconds, "CPU s", "once", label="Verifying it")
-    yield Result("backup.memory", max(cost.peak_mib for cost in ours), "MiB", "peak RSS", label="Memory")
-    yield Result("backup.memory-small", small.peak_mib, "MiB", f"peak RSS with {small_mib} MiB of volumes")
+    yield Result("backup.memory", max(cost.peak_megabytes for cost in ours), "MB", "peak RSS", label="Memory")
+    yield Result("backup.memory-small", small.peak_megabytes, "MB", f"peak RSS with {small_mib} MiB of volumes")
 
 
 def _fill_with_small_files(directory: Path) -> None:
@@ -157,4 +149,4 @@ def small_files() -> Iterator[Result]:
     yield Result("backup.small-cpu", backup.cpu_seconds, "CPU s", how, packing.cpu_seconds, label="Backing up")
     yield Result("backup.small-restore", restore.cpu_seconds, "CPU s", how, unpacking.cpu_seconds, label="Restoring")
     yield Result("backup.small-pause", pause, "s", how, label="The pod's pause")
-    yield Result("backup.small-memory", restore.peak_mib, "MiB", "peak RSS", label="Memory of the restore")
+    yield Result("backup.small-memory", restore.peak_megabytes, "MB", "peak RSS", label="Memory of the restore")

@@ -12,14 +12,15 @@ import sys
 from collections.abc import Iterator
 
 from bench import Result, Scenario
-from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
+from bench._machine import CLOCK, SCALE, cpu_of, peak_megabytes, scratch
 from bench._peers import program
+from bench.sweep._inputs import workload
 from tests.support import explored
 from tests.support.go_programs import built
 from tests.support.peers import PEERS
 
 ROUNDS = 5
-WORKLOADS = int(2000 * float(os.environ.get("SEXTANT_BENCH_SCALE") or 1))
+WORKLOADS = int(2000 * SCALE)
 SEXTANT_TEST = (sys.executable, "-m", "sextant", "test")
 _ENVTEST_LABELS = {
     "command": "The whole of `sextant test --api-only -- true`, beside the originals' start by envtest",
@@ -79,20 +80,9 @@ def command() -> Iterator[Result]:
         yield Result(f"testing.nodes-{nodes}", seconds, "s", f"median of {ROUNDS}", label=label)
 
 
-def _workload(name: str) -> list[dict[str, object]]:
-    labels = {"app": name}
-    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "app", "image": "app:1"}]}}
-    deployment = {"selector": {"matchLabels": labels}, "template": pod}
-    service = {"selector": labels, "ports": [{"port": 80}]}
-    return [
-        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": service},
-        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": deployment},
-    ]
-
-
 def workloads() -> Iterator[Result]:
     script = "sextant apply -f $0 >/dev/null; sextant test settle >&2; sextant get pods | grep -c Running; cat"
-    items = [item for number in range(WORKLOADS) for item in _workload(f"app-{number}")]
+    items = [item for number in range(WORKLOADS) for item in workload(f"app-{number}")]
     with scratch() as directory:
         manifest = directory / "workloads.json"
         manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import astuple
 
+from sextant._shared.foundation.files.temporary import parent_for_large_files
 from sextant._shared.foundation.formats.tar.entries import Entry
 
 _BATCH = 1024
@@ -26,7 +27,7 @@ class Spool:
     """Members in the order in which they were appended."""
 
     def __init__(self) -> None:
-        self._file = tempfile.TemporaryFile(prefix="sextant-members-")  # noqa: SIM115 - until close
+        self._file = tempfile.TemporaryFile(dir=parent_for_large_files())  # noqa: SIM115 - until close
         self._ends = array.array("Q", [0])
         self._unwritten: list[tuple[int, int, tuple[Any, ...]]] = []
 
