@@ -79,7 +79,7 @@ SUPERSEDED_LINES = {
 }
 SHOWN_RELEASES = ["last"]
 NEEDS_CONSENT = re.compile(r"^sextant (snapshot restore|snapshot delete|changes --purge) (?!-y )")
-"""The upgrade notes tell scripts to add ``-y`` to these."""
+"""The upgrade steps tell scripts to add ``-y`` to these."""
 
 
 @long_test

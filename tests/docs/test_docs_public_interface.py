@@ -22,7 +22,7 @@ def public_names():
 
 def users_files():
     pages = [page for page in ROOT.glob("docs/**/*.md") if page.parent.name not in ("contributing", "format")]
-    pages = [page for page in pages if page.name not in ("upgrade-notes.md", "decisions.md")]
+    pages = [page for page in pages if page.name != "decisions.md"]
     examples = [file for file in ROOT.glob("examples/**/*") if file.suffix in (".py", ".md") or file.name == "build"]
     templates = [*SOURCE.glob("_tools/dev/scaffold/template/**/*.in"), *SOURCE.rglob("README.md")]
     return [ROOT / "README.md", *pages, *examples, *templates]

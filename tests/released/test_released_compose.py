@@ -76,7 +76,7 @@ def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, la
 
     upgrade(compose, cluster)
     compose("exec api test -e /note")
-    if form == "workloads":  # as the upgrade notes say, the next `dev` makes new pods, which have a seccomp filter
+    if form == "workloads":  # as the upgrade steps say, the next `dev` makes new pods, which have a seccomp filter
         compose.dev()
         compose("exec api touch /note")
     for _ in range(2):

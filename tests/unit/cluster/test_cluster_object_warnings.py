@@ -1,7 +1,7 @@
 """What ``status``, ``upgrade`` and ``console`` find out about a running cluster."""
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -9,16 +9,20 @@ from sextant._cluster.layout import Layout
 from sextant._cluster.settings import ClusterSettings, save_settings
 from sextant._cluster.supervision.object_warnings import object_warnings
 from sextant._cluster.supervision.upgrade_journal import own_build
-from sextant._cluster.upgrade import procedure
+from sextant._cluster.upgrade import changed_workloads, procedure, stopped_traffic
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.kube.client.resources import (
     CONFIGMAPS,
+    DEPLOYMENTS,
     INGRESSCLASSES,
     INGRESSES,
     NAMESPACES,
     NETWORKPOLICIES,
     PERSISTENTVOLUMES,
+    PODS,
     SECRETS,
+    SERVICEACCOUNTS,
+    SERVICES,
 )
 from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from tests.support.ingresses import annotated, certificate, ingress, ingress_class
@@ -127,6 +131,50 @@ async def test_an_upgrade_names_the_policies_whose_pods_lose_dns(client, outcome
     (line,) = capsys.readouterr().err.splitlines()
     assert "NetworkPolicy red/outside will resolve no names" in line
     assert line.endswith("allow port 53, UDP and TCP, to the pods k8s-app=kube-dns in kube-system")
+
+
+def compose_workload(name, **pod):
+    labels = {"app": name}
+    container = {"name": "app", "image": "app:1"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], **pod}}
+    metadata = {"name": name, "namespace": "default", "annotations": {"sextant.dev/compose-service": name}}
+    return {"metadata": metadata, "spec": {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}}
+
+
+@pytest.mark.ci
+async def test_an_upgrade_names_only_the_steps_that_apply(layout, client, outcome, capsys, monkeypatch):
+    def named(name, **more):
+        return {"name": name, "namespace": "default", **more}
+
+    monkeypatch.setattr(changed_workloads, "os", Mock(geteuid=lambda: 1000))
+    monkeypatch.setattr(changed_workloads, "_gained_controllers", lambda _layout: {"memory"})
+    assert (await outcome(), capsys.readouterr().err) == ("goes on", "")
+
+    facade = named("web-port-8080", labels={"sextant.dev/facade-of": "web"})
+    await create(client, SERVICES, {"metadata": facade, "spec": {"ports": [{"port": 8080}]}})
+    backend = {"defaultBackend": {"service": {"name": "web-port-8080", "port": {"number": 8080}}}}
+    await create(client, INGRESSES, {"metadata": named("door", annotations=CLOSING), "spec": backend})
+    filtered = compose_workload("new", securityContext={"seccompProfile": {"type": "RuntimeDefault"}})
+    await create(client, DEPLOYMENTS, compose_workload("old"), filtered)
+    await create(client, SERVICEACCOUNTS, {"metadata": named("default")})
+    for name, limits in (("limited", {"memory": "1Gi"}), ("free", {})):
+        container = {"name": "app", "image": "other-web-port-8080", "resources": {"limits": limits}}
+        await create(client, PODS, {"metadata": named(name), "spec": {"containers": [container]}})
+    retries = {"implicit": {"codes": [503]}, "explicit": {"attempts": 2}}
+    routes = [{"metadata": named(name), "spec": {"rules": [{"retry": retry}]}} for name, retry in retries.items()]
+    monkeypatch.setattr(stopped_traffic, "_http_routes", AsyncMock(return_value=routes))
+    (layout.node / "volumes").mkdir(parents=True)
+    (layout.node / "volumes/pvc-1").symlink_to("/usr/share")
+
+    assert await outcome() == "goes on"
+    assert [line.removeprefix("warning: ").partition(":")[0] for line in capsys.readouterr().err.splitlines()] == [
+        "Ingress default/door names the Service web-port-8080, which will be deleted",
+        "the next 'dev' will recreate default/old, with a seccomp filter",
+        "new pods will not start on one volume",
+        "the memory limits of default/limited will hold after the next 'down' and 'up'",
+        "Ingress default/door will answer 503 until you remove a restriction",
+        "HTTPRoute default/implicit will retry once, not twice",
+    ]
 
 
 @pytest.mark.ci

@@ -16,8 +16,15 @@ from sextant._cluster.settings import ClusterSettings, load_settings
 from sextant._cluster.supervision import deferred_check
 from sextant._cluster.supervision.object_warnings import MESH_CONFIG, mesh_config_refusal
 from sextant._cluster.systems import chosen
+from sextant._cluster.upgrade.changed_workloads import open_volumes, unenforced_limits, unfiltered_services
 from sextant._cluster.upgrade.lost_exemptions import lost_destinations, lost_ports
-from sextant._cluster.upgrade.stopped_traffic import policies_without_dns, unserved_ingresses
+from sextant._cluster.upgrade.stopped_traffic import (
+    closed_ingresses,
+    policies_without_dns,
+    routes_with_fewer_retries,
+    unserved_ingresses,
+    users_of_port_services,
+)
 from sextant._cluster.wiring.remote import remote_endpoint
 from sextant._shared.foundation.errors import SextantError, one_sentence
 from sextant._shared.foundation.reporting import report_result, report_warning
@@ -78,9 +85,15 @@ def _checks(layout: Layout, settings: ClusterSettings) -> dict[str, Check]:
     checks: dict[str, Check] = {
         "exemptions from the port policy": partial(lost_ports, layout=layout),
         "exemptions from the egress policy": lost_destinations,
+        "the Services of published ports": users_of_port_services,
+        "Compose services under dev": unfiltered_services,
     }
+    if settings.node:
+        checks["linked volumes"] = partial(open_volumes, layout=layout)
+        checks["memory limits"] = partial(unenforced_limits, layout=layout)
     if any(system.name == "mesh" for system in chosen(settings)):
         checks |= {_MESH_SUBJECT: _refused_mesh_config, "hosts and their TLS Secrets": unserved_ingresses}
+        checks |= {"Ingresses' annotations": closed_ingresses, "HTTPRoutes": routes_with_fewer_retries}
     if CLUSTER_DNS not in settings.disabled:
         checks["NetworkPolicies"] = policies_without_dns
     return checks

@@ -1,11 +1,25 @@
-"""Names the Ingresses and NetworkPolicies whose traffic releases up to 0.5.0 let pass, and this one does not."""
+"""Names the Ingresses, routes and policies whose traffic releases up to 0.5.0 let pass, and this one does not."""
 
-from sextant._cluster.supervision.object_warnings import ingress_world
+import re
+
+import orjson
+
+from sextant._cluster.supervision.object_warnings import ingress_world, unenforced_restrictions
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.labels import selector_from_label_selector
+from sextant._shared.kube.apimachinery.status import suppress_status
 from sextant._shared.kube.client.lookup import find
-from sextant._shared.kube.client.resources import CONFIGMAPS, NAMESPACES, NETWORKPOLICIES, PODS, SECRETS
+from sextant._shared.kube.client.resources import (
+    CONFIGMAPS,
+    INGRESSES,
+    NAMESPACES,
+    NETWORKPOLICIES,
+    PODS,
+    SECRETS,
+    SERVICES,
+    ResourceType,
+)
 from sextant._shared.kube.client.rest import RestClient
 from sextant._shared.kube.kinds.ingress_annotations import SHARED_HOSTS
 from sextant._systems.kubernetes.node.net.policyrules import allows_lookups, directions_of
@@ -18,6 +32,8 @@ _REMEDIES = {
 }
 """By the reason of the event that the Ingress would get."""
 _ALLOW_DNS = "allow port 53, UDP and TCP, to the pods k8s-app=kube-dns in kube-system"
+_HTTP_ROUTES = ResourceType("gateway.networking.k8s.io", "v1", "httproutes", "HTTPRoute")
+_PORT_SERVICE = re.compile(r"(?<![a-z0-9-])[a-z0-9-]{1,63}-(?:port|udp)-[0-9]+")
 
 
 async def unserved_ingresses(client: RestClient) -> list[str]:
@@ -43,6 +59,47 @@ async def unserved_ingresses(client: RestClient) -> list[str]:
         for ingress in ingresses
         for notice in notices(world, ingress, client.clock.now())
         if notice.reason in _REMEDIES
+    ]
+
+
+async def closed_ingresses(client: RestClient) -> list[str]:
+    """Return a sentence for each Ingress with a restriction that the gateway cannot enforce."""
+    return [
+        f"{ingress.origin} will answer 503 until you remove a restriction: {'; '.join(reasons)}"
+        for ingress, reasons in await unenforced_restrictions(client)
+        if reasons
+    ]
+
+
+async def routes_with_fewer_retries(client: RestClient) -> list[str]:
+    """Return a sentence for each HTTPRoute that relies on the default number of retries."""
+    return [
+        f"HTTPRoute {meta.key_of(route)} will retry once, not twice: to keep that, set 'attempts: 2' in its 'retry'"
+        for route in await _http_routes(client)
+        if any("retry" in rule and "attempts" not in rule["retry"] for rule in route["spec"].get("rules") or ())
+    ]
+
+
+async def _http_routes(client: RestClient) -> list[JSONObject]:
+    with suppress_status(404):
+        return list((await client.list(_HTTP_ROUTES, ""))["items"])
+    return []  # the cluster has no Gateway API
+
+
+async def users_of_port_services(client: RestClient) -> list[str]:
+    """Return a sentence for each pod, Ingress or route that names the Service of a container's published port."""
+    services = (await client.list(SERVICES, ""))["items"]
+    doomed = {meta.name(one) for one in services if "sextant.dev/facade-of" in meta.labels(one)}
+    if not any(map(_PORT_SERVICE.fullmatch, doomed)):
+        return []
+    users = {resource.kind: (await client.list(resource, ""))["items"] for resource in (PODS, INGRESSES)}
+    users[_HTTP_ROUTES.kind] = await _http_routes(client)
+    return [
+        f"{kind} {meta.key_of(user)} names the Service {name}, which will be deleted: "
+        "name the Compose service and its container's port"
+        for kind, objects in users.items()
+        for user in objects
+        for name in sorted(doomed.intersection(_PORT_SERVICE.findall(orjson.dumps(user["spec"]).decode())))
     ]
 
 
