@@ -43,9 +43,8 @@ test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot
 test-long: $(TEST_TOOLS) $(VENV)/.site ## the long tests of what has changed since SINCE, by default origin/main
 	$(BIN)/python -m tests.support.long_tests --since $(SINCE) -q $(PARALLEL) $(PYTEST_FLAGS)
 
-test-all: $(TEST_TOOLS) $(VENV)/.site ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
+test-all: $(TEST_TOOLS) $(VENV)/.site ## every test, with the long ones and virtual machines (hours)
 	SEXTANT_LONG=1 $(BIN)/python $(PYTEST_ARGUMENTS) --tier all $(PYTEST_FLAGS)
-	scripts/check/test_other_pythons.sh $(BIN)/python
 
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data/coverage
 coverage: $(TEST_TOOLS) $(if $(filter all,$(TIER)),$(VENV)/.site) ## branch coverage of `make test` and its subprocesses, or of everything with TIER=all

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support import release_check
+from tests.support import release_check, release_exemptions
 from tests.support.release_check import INTERRUPTED, ROOT, main
 from tests.support.resuming import Results
 from tests.vm import profiles
@@ -111,6 +111,25 @@ def test_a_mistyped_name_is_refused(record, argument):
 def test_a_variable_cannot_narrow_a_step(record, monkeypatch, name):
     monkeypatch.setenv(name, "1")
     assert main([], {"one": f"! printenv {name}"}) == 0
+
+
+def test_what_ci_has_passed_or_no_change_touches_does_not_run(record, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    changed = ["src/sextant/_systems/kubernetes/node/volumes/nfs.py"]
+    monkeypatch.setattr(release_exemptions, "changed_since", lambda _commit: changed)
+    scripts = dict.fromkeys(("quick", "long", "vm-nfs", "vm-ufw"), "true")
+    assert main([], scripts) == 0
+    assert started(capsys) == ["quick", "long", "vm-nfs"]
+    (tmp_path / "sextant/ci-passed").mkdir(parents=True)
+    (tmp_path / "sextant/ci-passed/abc1234ff").touch()
+    assert main(["--again=quick", "--again=long"], scripts) == 0
+    assert started(capsys) == ["long"]
+
+
+def test_the_subjects_of_steps_exist():
+    assert {*release_exemptions.SUBJECTS, *release_exemptions.OF_CI} <= release_check.steps().keys()
+    paths = [path for step in release_exemptions.SUBJECTS for path in release_exemptions.paths_of(step)]
+    assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
 def test_every_virtual_machine_has_a_step():

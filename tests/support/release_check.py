@@ -18,11 +18,11 @@ from pathlib import Path
 
 from sextant import __version__
 from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since, package_of
+from tests.support.release_exemptions import exemption
 from tests.support.resuming import Results
 from tests.vm.layers import HOST_ARCHITECTURE, PYTHON
 from tests.vm.profiles import ALL_PROFILES, Profile
 
-PYTHONS = ("3.14", "3.15")
 WHEEL_TAG = f"cp{PYTHON.replace('.', '')}"
 SYSTEM_PACKAGES = {"vm-arm64": ["qemu-system-arm", "qemu-user-static"]}
 INTERRUPTED = 128 + signal.SIGINT
@@ -66,7 +66,6 @@ use_wheel() {
 def steps() -> dict[str, str]:
     """Return each step's script by its name. Bash runs it after ``FUNCTIONS``, with the step's folder in ``RECORD``."""
     peers = " ".join(group for groups in PEERS.values() for group in groups)
-    other_pythons = [version for version in PYTHONS if version != PYTHON]
     return {
         "static": "prepare; SEXTANT_LONG=0 make check PYTEST_FLAGS=--strict-skips",
         "site": "make site",
@@ -79,8 +78,7 @@ def steps() -> dict[str, str]:
             use_compiled_form
             resume_tests --tier long --ignore tests/released
         """,
-        "sources": "prepare; resume_tests --tier all --of-compiled-modules",
-        **{f"python-{version}": python_step(version) for version in other_pythons},
+        "sources": "prepare; resume_tests --tier ci --of-compiled-modules -m 'uncompiled or not (slow or ci)'",
         "windows": """
             prepare
             export SEXTANT_WINE_DRIVE=$RECORD SEXTANT_LONG=0
@@ -94,11 +92,6 @@ def steps() -> dict[str, str]:
         """,
         **{f"vm-{profile.name}": machine_step(profile) for profile in ALL_PROFILES},
     }
-
-
-def python_step(version: str) -> str:
-    command = 'scripts/check/test_other_pythons.sh "$PYTHON" "${flags[@]}" "--resume=$RECORD"'
-    return f"prepare; SEXTANT_PYTHONS={version} {command}"
 
 
 def machine_step(profile: Profile) -> str:
@@ -126,7 +119,7 @@ class Step:
         return self._outcome.read_text().strip() if self._outcome.exists() else "not run"
 
     def has_passed(self) -> bool:
-        return self.outcome().startswith("passed")
+        return self.outcome().startswith(("passed", "not needed"))
 
     def changes(self) -> str:
         """Name what differs from the tested commits. A step that resumed, or took an earlier wheel, tested several."""
@@ -154,7 +147,12 @@ class Step:
 
     def run(self, commit: str) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)
-        when = f"at {commit}, {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"
+        started = datetime.now(UTC)
+        when = f"at {commit}, {started:%Y-%m-%d %H:%M} UTC"
+        if reason := exemption(self.name, commit):
+            self._commits.write_text(f"{commit}\n")
+            self._outcome.write_text(f"not needed {when}, since {reason}\n")
+            return
         self._outcome.write_text(f"unfinished {when}\n")
         is_resumed = bool(Results(self._folder).passed())
         with self._commits.open("a" if is_resumed else "w") as commits:
@@ -163,7 +161,8 @@ class Step:
         variables |= {"RECORD": str(self._folder), "PYTHON": sys.executable}
         script = f"{FUNCTIONS}\necho '== {self.name} {when}'\n{self._script}"
         code = run_logged(script, variables, self._folder / "log.txt")
-        self._outcome.write_text(f"{'failed' if code else 'passed'} {when}\n")
+        minutes = (datetime.now(UTC) - started).total_seconds() / 60
+        self._outcome.write_text(f"{'failed' if code else 'passed'} {when}, in {minutes:.0f} min\n")
 
 
 def subject_of(path: str) -> str:
@@ -217,7 +216,9 @@ def record_folder() -> Path:
 def summary(all_steps: list[Step]) -> str:
     lines = [step.describe() for step in all_steps]
     passed = sum(step.has_passed() for step in all_steps)
-    lines.append(f"{passed} of {len(all_steps)} steps have passed. The record is in {record_folder()}")
+    lines.append(
+        f"{passed} of {len(all_steps)} steps have passed or are not needed. The record is in {record_folder()}"
+    )
     return "".join(f"{line}\n" for line in lines)
 
 
