@@ -22,6 +22,7 @@ from sextant._cluster.sdnotify import DUMP_SIGNAL
 from sextant._cluster.supervision.forking import ForkedProcess, become, fork, show_as
 from sextant._shared.foundation import exit_codes
 from sextant._shared.foundation.syscalls import set_child_subreaper
+from sextant._shared.foundation.unannotated import import_without_annotations
 
 ZYGOTE_SECONDS = 60.0
 ONE_BLAS_THREAD = {"OPENBLAS_NUM_THREADS": "1"}
@@ -165,6 +166,7 @@ def _adopt(zygote: subprocess.Popen[bytes], output: int) -> dict[str, int]:
 
 
 def _run_zygote(orders: Mapping[str, tuple[str, int]]) -> NoReturn:
+    import_without_annotations()
     preload((*COMMON_MODULES, *SANDBOXED_MODULES))
     pids = {name: _fork_spare(name, Path(log_file), channel) for name, (log_file, channel) in orders.items()}
     print(f"\n{json.dumps(pids)}", flush=True)

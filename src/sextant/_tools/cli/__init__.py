@@ -51,11 +51,19 @@ def _try_completion() -> None:
         answer(shell)
 
 
+def _slim_servers() -> None:
+    if sys.argv[1:2] in (["up"], ["run"]):
+        from sextant._shared.foundation.unannotated import import_without_annotations
+
+        import_without_annotations()
+
+
 def launch() -> None:
     """Run the ``sextant`` command as the program of this process. The collector is paced before the first import."""
     pace_collector()
     _open_closed_streams()
     _try_completion()
+    _slim_servers()
     if sys.platform == "win32" or sys.stdout.encoding != "utf-8":
         from sextant._shared.foundation.platform.text import use_utf8_streams
 
