@@ -131,6 +131,21 @@ def test_a_resource_command_loads_only_the_plain_client() -> None:
     )
 
 
+def test_servers_load_what_few_clusters_use_only_at_its_first_use() -> None:
+    at_start = (
+        "_cluster.addons.instrumentation.provider",
+        "_cluster.addons.pipelines.triggers.admission",
+        "_systems.prometheus.factory",
+    )
+    later = (
+        "_cluster.addons.instrumentation.image",
+        "_cluster.addons.pipelines.cluster",
+        "_systems.prometheus.remote.otlp.handler",
+    )
+    loaded = modules_loaded_by("; ".join(f"import sextant.{name}" for name in at_start))
+    assert [name for name in later if f"sextant.{name}" in loaded] == []
+
+
 def test_the_supervisor_and_the_node_load_no_control_plane() -> None:
     statement = (
         "from sextant._cluster.supervision import prefork as p, startup; import sextant._cluster.wiring.remote; "

@@ -24,7 +24,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("admission", "triggers"): "sextant._cluster.addons.pipelines.triggers.admission:validate",
     ("system", "image-policy"): "sextant._cluster.addons.imagepolicy.mirror:FACTORY",
     ("runtime.image-verifier", "policy"): "sextant._shared.images.policy.pull:FACTORY",
-    ("runtime.image-provider", "opentelemetry"): "sextant._cluster.addons.instrumentation.image:FACTORY",
+    ("runtime.image-provider", "opentelemetry"): "sextant._cluster.addons.instrumentation.provider:FACTORY",
     ("system", "registry"): "sextant._shared.images.registry.server:FACTORY",
     ("admission", "image-policy"): "sextant._cluster.addons.imagepolicy.admission:verify_images",
     ("admission", "image-policy-digests"): "sextant._cluster.addons.imagepolicy.admission:pin_digests",

@@ -15,7 +15,8 @@ import pytest
 
 from sextant._cluster.addons.instrumentation import downloads
 from sextant._cluster.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON, Distribution, package_file
-from sextant._cluster.addons.instrumentation.image import DistributionProvider, build_distribution
+from sextant._cluster.addons.instrumentation.image import build_distribution
+from sextant._cluster.addons.instrumentation.provider import DistributionProvider
 from sextant._shared.foundation.clock import SystemClock
 from sextant._shared.images.content import ContentStore
 from sextant._shared.images.errors import NotFoundError, UnavailableError, VerificationError

@@ -1,4 +1,4 @@
-"""Assembles a distribution's image from its downloads, and provides it to the container runtime in place of a pull.
+"""Assembles a distribution's image from its downloads.
 
 Archives are unpacked in memory, straight into the image's one layer. The same lock gives the same layer.
 """
@@ -11,22 +11,18 @@ import tarfile
 import tempfile
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import orjson
 
-from sextant._cluster.addons.instrumentation.distributions import DISTRIBUTIONS, Distribution, package_file
+from sextant._cluster.addons.instrumentation.distributions import Distribution, package_file
 from sextant._shared.foundation.deferred import DeferredModule
-from sextant._shared.foundation.registry import Factory
 from sextant._shared.images.building.layers import Entry, store_layer, with_parents
 from sextant._shared.images.content import ContentStore
-from sextant._shared.images.errors import NotFoundError
 from sextant._shared.images.local import LocalImage, store_file
 from sextant._shared.images.oci.manifest import OCI_CONFIG, OCI_MANIFEST, write_manifest
 from sextant._shared.images.oci.platform import host_platform
-from sextant._shared.images.oci.reference import Reference
 
 if TYPE_CHECKING:
     from sextant._cluster.addons.instrumentation import downloads
@@ -79,26 +75,3 @@ def _store_image(files: Mapping[str, bytes], content: ContentStore) -> LocalImag
     config = orjson.dumps({"architecture": platform.architecture, "os": platform.os, "config": {}, "rootfs": rootfs})
     manifest = write_manifest(store_file(content, io.BytesIO(config), OCI_CONFIG), [layer])
     return LocalImage(content, store_file(content, io.BytesIO(manifest), OCI_MANIFEST))
-
-
-@dataclass(frozen=True, slots=True)
-class DistributionProvider:
-    """The runtime's ``image-provider`` plug-in for the distributions' images."""
-
-    def offers(self, reference: Reference) -> bool:
-        return self._distribution(reference) is not None
-
-    async def provide(self, reference: Reference, content: ContentStore) -> str:
-        distribution = self._distribution(reference)
-        if distribution is None or str(reference) != distribution.image:
-            raise NotFoundError(
-                f"{reference} belongs to another version of Sextant than this node's: "
-                "upgrade all machines, then delete the pod to have it made anew"
-            )
-        return (await build_distribution(distribution, content)).top.digest
-
-    def _distribution(self, reference: Reference) -> Distribution | None:
-        return next((one for one in DISTRIBUTIONS if one.repository == f"{reference.host}/{reference.path}"), None)
-
-
-FACTORY = Factory("runtime.image-provider", "opentelemetry", DistributionProvider, lambda provider, _: provider)

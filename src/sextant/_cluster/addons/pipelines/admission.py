@@ -1,13 +1,21 @@
 """Admission for Tekton objects: rejects invalid ones, and updates to a run that would falsify its provenance."""
 
+from typing import TYPE_CHECKING
+
 from sextant._cluster.addons.pipelines.model import v1beta1
 from sextant._cluster.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS, is_own_definition
 from sextant._cluster.addons.pipelines.model.runs import RunError, by_name, is_same_work
-from sextant._cluster.addons.pipelines.model.validation import check_pipeline, check_run, check_task, undeclared_params
-from sextant._cluster.addons.pipelines.pruner import check_limit
+from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery.admission import DeniedError, Review, admission_rule
 from sextant._shared.kube.kinds import tekton
+
+if TYPE_CHECKING:
+    from sextant._cluster.addons.pipelines import pruner
+    from sextant._cluster.addons.pipelines.model import validation
+else:  # every API server has these rules, and few see a pipeline
+    pruner = DeferredModule("sextant._cluster.addons.pipelines.pruner")
+    validation = DeferredModule("sextant._cluster.addons.pipelines.model.validation")
 
 _RESOURCES = [resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)]
 
@@ -42,14 +50,14 @@ async def validate(review: Review[object]) -> None:
         return
     try:
         if review.resource == TASKS.group_resource:
-            check_task(spec)
-            for name in dict.fromkeys(undeclared_params(spec, by_name(spec.get("params")))):
+            validation.check_task(spec)
+            for name in dict.fromkeys(validation.undeclared_params(spec, by_name(spec.get("params")))):
                 review.warn(f"$({name}) is not declared: it stays as it is unless a run gives that parameter")
         elif review.resource == PIPELINES.group_resource:
-            check_pipeline(spec)
+            validation.check_pipeline(spec)
         else:
-            check_run(new)
-            check_limit(new)
+            validation.check_run(new)
+            pruner.check_limit(new)
     except RunError as problem:
         raise DeniedError(str(problem)) from problem
 

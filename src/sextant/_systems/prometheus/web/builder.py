@@ -3,12 +3,13 @@
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache, partial
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 import orjson
 
 from sextant._shared.foundation.clock import Clock
+from sextant._shared.foundation.deferred import DeferredModule
 from sextant._shared.foundation.errors import SextantError
 from sextant._shared.foundation.exposition import family
 from sextant._shared.foundation.instruments import Meter
@@ -26,7 +27,6 @@ from sextant._systems.prometheus.promql import Engine
 from sextant._systems.prometheus.querycost import Budget, CostEstimator
 from sextant._systems.prometheus.querylog import QueryLog
 from sextant._systems.prometheus.remote.fanout import FanoutStorage
-from sextant._systems.prometheus.remote.otlp.handler import OtlpReceiver
 from sextant._systems.prometheus.remote.read_handler import ReadHandler
 from sextant._systems.prometheus.remote.write_handler import WriteReceiver
 from sextant._systems.prometheus.remote.write_storage import WriteStorage
@@ -47,6 +47,11 @@ from sextant._systems.prometheus.web.self_metrics import as_documents, own_metri
 from sextant._systems.prometheus.web.series import Series
 from sextant._systems.prometheus.web.state import Alerting, Targets
 from sextant._systems.prometheus.web.status import Administration, Runtime, Status, build_info
+
+if TYPE_CHECKING:
+    from sextant._systems.prometheus.remote.otlp import handler as otlp_handler
+else:
+    otlp_handler = DeferredModule("sextant._systems.prometheus.remote.otlp.handler")
 
 _LOCAL: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 _NEED_STORAGE: Final = (
@@ -235,10 +240,17 @@ def _receivers(parts: WebDependencies) -> dict[str, tuple[tuple[str, ...], Handl
         found = config()
         return found.otlp if found else Otlp()
 
+    @cache
+    def otlp_receiver() -> Handler:
+        return otlp_handler.OtlpReceiver(parts.heard, parts.clock, otlp)
+
+    async def receive_otlp(request: Request) -> Reply:
+        return await otlp_receiver()(request)
+
     write: Handler = WriteReceiver(
         parts.heard, parts.clock, flags.texts("web.remote-write-receiver.accepted-protobuf-messages")
     )
-    take: Handler = OtlpReceiver(parts.heard, parts.clock, otlp)
+    take: Handler = receive_otlp
     if not flags.is_on("web.enable-remote-write-receiver"):
         write = _disabled("remote write receiver needs to be enabled with --web.enable-remote-write-receiver")
     if not flags.is_on("web.enable-otlp-receiver"):

@@ -3,6 +3,7 @@
 There is no object per series: each takes 4 bytes per label plus about 20, and a matcher is a comparison on a column.
 """
 
+import os
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
@@ -78,7 +79,7 @@ class Shape:
         self._refs: Refs = np.zeros(8, np.int32)
         # A hash table of row indexes with linear probing. Its size is a power of two, and it is at most half full.
         self._slots: Refs = np.full(16, _EMPTY, np.int32)
-        self._factors = np.random.default_rng().integers(1, 1 << 63, len(names), np.uint64) | np.uint64(1)
+        self._factors = np.frombuffer(os.urandom(8 * len(names)), np.uint64) | np.uint64(1)
 
     def view(self) -> tuple[Ids, Refs]:
         """Return the table's label value symbols, one row per series, and the series references of the rows."""
