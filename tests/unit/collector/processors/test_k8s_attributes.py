@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from sextant._shared.foundation.lifecycle import StandaloneHost
+from sextant._shared.kube.client.resources import PODS
 from sextant._systems.collector.component import Signal
 from sextant._systems.collector.confmap.decoding import InvalidError
 from sextant._systems.collector.pdata.payload import Client
@@ -12,6 +13,7 @@ from sextant._systems.collector.processors.k8s_attributes.owners import cronjob_
 from sextant._tools.simulation.cluster import Cluster, ClusterOptions
 from sextant._tools.testkit.telemetry import Sink
 from sextant._tools.testkit.telemetry_data import payload, processor, resources
+from tests.support.waits import until
 
 POD: dict[str, Any] = {
     "apiVersion": "v1",
@@ -154,3 +156,20 @@ def test_owners_of_owners_by_their_names() -> None:
 def test_mistakes(config: str, problem: str) -> None:
     with pytest.raises(InvalidError, match=problem):
         processor("k8s_attributes", config, Signal.TRACES, Sink())
+
+
+@pytest.mark.slow
+async def test_a_deleted_pod_is_freed_although_no_telemetry_arrives(monkeypatch) -> None:
+    monkeypatch.setattr("sextant._systems.collector.processors.k8s_attributes.processor._EXPIRY_SECONDS", 0.01)
+    options = ClusterOptions(listen=True, controllers=("serviceaccount-controller",), scheduler=False)
+    async with Cluster(options) as cluster, StandaloneHost("test") as host:
+        client = cluster.client()
+        await client.create(PODS, POD, "default")
+        access = f"auth_type: kubeConfig, kube_config_path: {cluster.kubeconfig}"
+        config = f"{{{access}, wait_for_metadata: true, pod_delete_grace_period: 10ms}}"
+        stage = processor("k8s_attributes", config, Signal.LOGS, Sink())
+        await stage.start(host)
+        assert stage._view._pods
+        await client.delete(PODS, "shop-1", "default")
+        await until(lambda: not stage._view._pods)
+        await stage.stop()

@@ -107,20 +107,21 @@ class PodCache:
 
     def pod(self, identifier: Identifier) -> Object | None:
         """Look up a pod by its association identifier. Return None if it is unknown or ignored."""
-        self._expire()
+        self.expire()
         found = self._pods.get(identifier)
         return None if found is None or self.is_ignored(found) else found
 
     def at_address(self, address: str) -> Object | None:
         """Return the pod that has, or last had, an IP address. Unlike ``pod``, this finds ignored pods too."""
-        self._expire()
+        self.expire()
         return self._pods.get((("", address),))
 
     def holds_address(self, pod: Object) -> bool:
         """Whether a pod has neither ended nor been deleted, so that no other pod can have its address."""
         return pod["metadata"]["uid"] in self._running
 
-    def _expire(self) -> None:
+    def expire(self) -> None:
+        """Forget the deleted pods whose grace period is over."""
         now = self._clock.monotonic()
         while self._leaving and self._leaving[0][0] <= now:
             _, gone, pod = self._leaving.popleft()
@@ -149,7 +150,7 @@ class PodCache:
 
     def _remove(self, pod: Object, kept: frozenset[Identifier] = frozenset()) -> None:
         """Expire a pod's association identifiers, except those in ``kept``, after a grace period for late telemetry."""
-        self._expire()
+        self.expire()
         self._running.discard(pod["metadata"]["uid"])
         self.host_network_agents.discard(pod["metadata"]["uid"])
         at = self._clock.monotonic() + self._config.pod_delete_grace_period

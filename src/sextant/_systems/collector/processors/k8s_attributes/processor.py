@@ -3,6 +3,7 @@
 from typing import Any
 
 from sextant._shared.foundation.component import Host
+from sextant._shared.foundation.concurrency.periodic import every
 from sextant._shared.foundation.concurrency.timeslices import with_checkpoints
 from sextant._shared.wire.urls import is_ip_address
 from sextant._systems.collector.cluster import InformerFactory, RestClient
@@ -17,6 +18,7 @@ from sextant._systems.collector.processors.k8s_attributes.pods import Identifier
 from sextant._systems.collector.processors.k8s_attributes.senders import Sender, SenderVerifier, export_point_identities
 from sextant._systems.collector.slicing import ENCODED_ITEMS_AT_ONCE
 
+_EXPIRY_SECONDS = 30.0
 _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
 
@@ -63,6 +65,7 @@ class K8sAttributes(StatelessProcessor):
         if self._config.verify_senders is not None:
             self._verifier = SenderVerifier(self._config.verify_senders, self._view, self._settings.clock)
         host.spawn(factory.run(), name="pods")
+        host.spawn(self._keep_expiring(self._view), name="deleted pods")
         if self._config.wait_for_metadata:
             await factory.wait_synced(self._config.wait_for_metadata_timeout)
             await self._view.wait_synced()
@@ -70,6 +73,12 @@ class K8sAttributes(StatelessProcessor):
     async def stop(self) -> None:
         if self._client is not None:
             await self._client.close()
+
+    async def _keep_expiring(self, view: PodCache) -> None:
+        """Free deleted pods also while no telemetry arrives."""
+        async for attempt in every(_EXPIRY_SECONDS, "expiry of pods", self._settings.clock, self._settings.logger):
+            with attempt:
+                view.expire()
 
     async def consume(self, payload: Payload) -> None:
         if self._verifier is not None:
