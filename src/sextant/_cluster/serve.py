@@ -140,9 +140,7 @@ async def _serve(
         if file := os.environ.get(STALL_LOG_VARIABLE):
             name = ",".join(sorted({*own, *present} - {"registry"}))
             tasks.spawn(StallLog(Path(file), name, clock).run(), name="stall log")
-        # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
-        if present.keys() & {"apiserver", "controllers", "scheduler"}:
-            tasks.spawn(give_back_when_quiet(clock), name="memory")
+        tasks.spawn(give_back_when_quiet(clock), name="memory")
         for chore in chores:
             tasks.spawn(chore(present), name="chore")
         await stop.wait()
