@@ -63,7 +63,7 @@ class Stage:
         before = self._servers_seconds()
         argv = command_cost("sh", "-ec", f"cd {self.folder}\n{_FUNCTIONS}\n{command}")
         done = self._cluster.run(argv, env=self._variables, timeout=_TIMEOUT_SECONDS)
-        if done.code not in exit_codes:
+        if done.code not in exit_codes or (done.code and "error: " in done.err):
             raise RuntimeError(f"{command!r} has ended with {done.code} at {self._variables['N']}: {done.err[-2000:]}")
         servers = sum(seconds - before.get(pid, 0) for pid, seconds in self._servers_seconds().items())
         seconds, megabytes = map(float, done.out.split())
