@@ -312,7 +312,7 @@ install_named() {
         "${collector_libraries[@]}" "${collector_components[@]}"
       ;;
     docker) install_docker ;;
-    buildkit) install_group buildkit go from_buildkit_module "$go_flags" v0.35.2 ;;
+    buildkit) install_group buildkit go from_buildkit_module "$go_flags" v0.35.1 ;;
     control-plane)
       install_group etcd go from_etcd_modules all=-dwarf=false "$etcd_version"
       install_group control-plane go from_kubernetes_module all=-dwarf=false "$kubernetes_release" kube-controller-manager
