@@ -17,7 +17,7 @@ BUSY_CORES = 0.1
 SAMPLE_SECONDS, SAMPLES = 2.0, 30
 _TICKS = os.sysconf("SC_CLK_TCK")
 _KERNEL_THREAD = 0x200000
-_RESIZING = re.compile(r"SEXTANT_(SCALE|STALL_LOG|SETTLING_SECONDS|NATIVE_OPTIMIZATION|BENCH_(?!GRPC_GO$)\w+)")
+_RESIZING = re.compile(r"SEXTANT_(SCALE|STALL_LOG|SETTLING_SECONDS|NATIVE_OPTIMIZATION|BENCH_(?!(GRPC_GO|SEED)$)\w+)")
 _MEASURED = ("src", "pyproject.toml", "hatch_build.py", "bench", "tests/support")
 """Git's pathspecs of what figures depend on: the code, its build, and the scenarios with their helpers."""
 _WRITTEN = (":!bench/results.json", ":!bench/*.md", ":!bench/*.svg")

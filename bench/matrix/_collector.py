@@ -19,6 +19,7 @@ from bench.matrix._otlp import CONTENT_TYPES, METRIC_INPUTS, METRIC_TYPES, signa
 from bench.matrix._remote_write import VERSIONS
 from bench.matrix._runner import Group, Measure, Outcome, settled, sized, timed
 from bench.matrix._servers import Pair, Sink, ask, collectors, free_address, sinks
+from bench.matrix._shapes import Shape
 from sextant._cluster.distribution import BUILTIN_FACTORIES
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.registry import Registry
@@ -51,11 +52,11 @@ class Flow:
     receives: str = "proto"
     sends: str = "proto"
 
-    def body(self, step: int) -> bytes:
+    def body(self, step: int, shape: Shape) -> bytes:
         if self.component == "otlp_json":
-            return _otlp.in_log_record(_otlp.request(self.input, "json", sized(500), step))
+            return _otlp.in_log_record(_otlp.request(self.input, "json", sized(500), step, shape))
         encoding = "json" if self.receives == "json" else "proto"
-        return _otlp.request(self.input, encoding, sized(500), step, is_delta=self.use.is_delta)
+        return _otlp.request(self.input, encoding, sized(500), step, shape, is_delta=self.use.is_delta)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,7 @@ async def _start(flows: Sequence[Flow]) -> AsyncIterator[Measure]:
                     grpc_sink.kept = ends.sink.bodies
         flags = [_WRITE_2_GATE] if flows[0].sends == "2.0" else []
         async with collectors([_config(flows, side) for side in sides], *flags) as servers:
-            yield lambda flow: _measure(servers, flow, [side[flows.index(flow)] for side in sides])
+            yield lambda flow, shape: _measure(servers, flow, shape, [side[flows.index(flow)] for side in sides])
 
 
 class _Client:
@@ -200,11 +201,11 @@ class _Client:
         return {key: items[-1:] for key, items in found.items()} if flow.use.is_periodic else found
 
 
-async def _measure(servers: Pair, flow: Flow, ends: Sequence[_Ends]) -> Outcome:
+async def _measure(servers: Pair, flow: Flow, shape: Shape, ends: Sequence[_Ends]) -> Outcome:
     ours, theirs = (_Client(flow, one) for one in ends)
 
     async def step(number: int) -> None:
-        body = flow.body(number)
+        body = flow.body(number, shape)
         await ours.send(body)
         await theirs.send(body)
 

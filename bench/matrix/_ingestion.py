@@ -8,8 +8,9 @@ from functools import partial
 from bench.matrix import _otlp, _remote_write
 from bench.matrix._outputs import compared, of_exemplars, of_query
 from bench.matrix._runner import Group, Measure, Outcome, sized, timed
-from bench.matrix._samples import SAMPLED_ROUTE, SHAPES, START
+from bench.matrix._samples import KINDS, SAMPLED_ROUTE, START
 from bench.matrix._servers import Pair, api, ask, metrics_servers
+from bench.matrix._shapes import Shape
 
 WRITE, OTLP = "/api/v1/write", "/api/v1/otlp/v1/metrics"
 _WARM_UP = 2
@@ -23,13 +24,13 @@ class Push:
     job: str
     target: str
     headers: Mapping[str, str]
-    body: Callable[[int], bytes]
+    body: Callable[[int, Shape], bytes]
     has_exemplars: bool
     seconds: int = 1
 
 
 def groups() -> Iterator[Group]:
-    written = [name for name, shape in SHAPES.items() if shape.type.startswith(("counter", "native"))]
+    written = [name for name, kind in KINDS.items() if kind.type.startswith(("counter", "native"))]
     for version in _remote_write.VERSIONS:
         rows = [_write(version, name) for name in (*written, "several-samples")]
         yield Group(_start, {row.job: row for row in rows})
@@ -40,12 +41,13 @@ def groups() -> Iterator[Group]:
 
 def _write(version: str, name: str) -> Push:
     job = f"write-{version}/{name}"
-    shape, seconds = (SHAPES[name], 1) if name in SHAPES else (SHAPES["floats"], _SEVERAL)
+    kind, seconds = (KINDS[name], 1) if name in KINDS else (KINDS["floats"], _SEVERAL)
 
-    def body(step: int) -> bytes:
-        return _remote_write.request(version, job, shape, sized(2000), range(step * seconds, (step + 1) * seconds))
+    def body(step: int, shape: Shape) -> bytes:
+        steps = range(step * seconds, (step + 1) * seconds)
+        return _remote_write.request(version, job, kind.shaped(shape), sized(2000), steps)
 
-    return Push(job, WRITE, _remote_write.headers(version), body, shape.has_exemplars, seconds)
+    return Push(job, WRITE, _remote_write.headers(version), body, kind.has_exemplars, seconds)
 
 
 def _export(encoding: str, name: str) -> Push:
@@ -61,11 +63,11 @@ async def _start(_rows: Sequence[Push]) -> AsyncIterator[Measure]:
         yield partial(_measure, servers)
 
 
-async def _measure(servers: Pair, row: Push) -> Outcome:
+async def _measure(servers: Pair, row: Push, shape: Shape) -> Outcome:
     """Compare the last sample and exemplar of every series, and the whole history of some."""
 
     async def step(number: int) -> None:
-        body = row.body(number)
+        body = row.body(number, shape)
         for server in servers:
             await ask(server.client, row.target, body, row.headers)
 

@@ -2,7 +2,7 @@
 
 import random
 from dataclasses import replace
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Any
 
 import orjson
@@ -11,25 +11,26 @@ from opentelemetry.proto.metrics.v1 import metrics_pb2
 from bench.collector import _pipelines
 from bench.collector._pipelines import ITEMS, UNNUMBERED, Pipeline
 from bench.matrix import _samples as samples
-from bench.matrix._samples import SHAPES, START, TRACKS, Shape, field
+from bench.matrix._samples import KINDS, START, TRACKS, Kind, field
+from bench.matrix._shapes import Shape
 from sextant._systems.collector.pdata.otlp_json import to_json
 from sextant._systems.collector.pdata.payload import MESSAGE_TYPES
 from sextant._systems.collector.pdata.signal import Signal
 
 CONTENT_TYPES = {"proto": "application/x-protobuf", "json": "application/json"}
 METRIC_INPUTS = {
-    "gauge": SHAPES["gauges"],
-    "sum": SHAPES["floats"],
-    "histogram": SHAPES["classic"],
-    "exponential_histogram": SHAPES["native"],
-    "summary": SHAPES["summaries"],
-    "sum-exemplars": SHAPES["exemplars"],
-    "exponential_histogram-exemplars": SHAPES["native-exemplars"],
-    "sum-churn": SHAPES["churn"],
+    "gauge": KINDS["gauges"],
+    "sum": KINDS["floats"],
+    "histogram": KINDS["classic"],
+    "exponential_histogram": KINDS["native"],
+    "summary": KINDS["summaries"],
+    "sum-exemplars": KINDS["exemplars"],
+    "exponential_histogram-exemplars": KINDS["native-exemplars"],
+    "sum-churn": KINDS["churn"],
 }
 """A name starts with that of the metric's type in OTLP."""
-_ALL_METRIC_INPUTS = METRIC_INPUTS | {"exponential_histogram-aligned": Shape("native", is_aligned=True)}
-_ALL_METRIC_INPUTS |= {f"{name}-no-start": replace(shape, has_start=False) for name, shape in METRIC_INPUTS.items()}
+_ALL_METRIC_INPUTS = METRIC_INPUTS | {"exponential_histogram-aligned": Kind("native", is_aligned=True)}
+_ALL_METRIC_INPUTS |= {f"{name}-no-start": replace(kind, has_start=False) for name, kind in METRIC_INPUTS.items()}
 _DATA = metrics_pb2.Metric.DESCRIPTOR.oneofs_by_name["data"]
 METRIC_TYPES = {one.name: one for one in _DATA.fields}
 _POD = {"k8s.namespace.name": "default", "k8s.pod.name": "shop"}
@@ -42,12 +43,14 @@ def signal_of(input_: str) -> Signal:
     return Signal.METRICS if input_ in _ALL_METRIC_INPUTS else Signal(input_)
 
 
-def request(input_: str, encoding: str, count: int, step: int, *, is_delta: bool = False, job: str = "shop") -> bytes:
+def request(
+    input_: str, encoding: str, count: int, step: int, shape: Shape, *, is_delta: bool = False, job: str = "shop"
+) -> bytes:
     """Encode ``count`` items of ``traces``, ``logs`` or one of ``METRIC_INPUTS``."""
     if input_ in _ALL_METRIC_INPUTS:
-        return _metrics(input_, encoding, count, step, is_delta, job)
+        return _metrics(input_, encoding, count, step, shape, is_delta, job)
     number = b"%08x" % step
-    body = _unnumbered(Signal(input_), encoding, count, step % _VARIANTS).replace(UNNUMBERED, number)
+    body = _unnumbered(Signal(input_), encoding, count, step % _VARIANTS, shape).replace(UNNUMBERED, number)
     return body.replace(UNNUMBERED.hex().encode() + b'"', number.hex().encode() + b'"')  # JSON's trace IDs
 
 
@@ -66,12 +69,20 @@ def _put(owner: Any, attributes: dict[str, str]) -> None:
         owner.attributes.add(key=key, value={"string_value": value})
 
 
-def _attributes(series: int) -> dict[str, str]:
-    return {name.replace("_", "."): value for name, value in samples.labels_of(series).items()}
+def _attributes(series: int, shape: Shape) -> dict[str, str]:
+    return {name.replace("_", "."): value for name, value in samples.labels_of(series, shape).items()}
 
 
-@cache
-def _unnumbered(signal: Signal, encoding: str, count: int, variant: int) -> bytes:
+def _item_attributes(series: int, shape: Shape) -> dict[str, str]:
+    """Return the attributes of a span or a log record. If objects are distinct, no later request has its pod."""
+    attributes = _attributes(series, shape)
+    if shape.is_distinct:
+        attributes["pod"] += UNNUMBERED.decode()
+    return attributes
+
+
+@lru_cache(_VARIANTS)
+def _unnumbered(signal: Signal, encoding: str, count: int, variant: int, shape: Shape) -> bytes:
     """Join requests of the ``telemetry`` benchmark, and add what some components look for."""
     seeds = range(variant * count, variant * count + max(count // ITEMS, 2))
     message = MESSAGE_TYPES[signal].FromString(b"".join(_pipelines.request(Pipeline("", {}, signal), n) for n in seeds))
@@ -80,7 +91,7 @@ def _unnumbered(signal: Signal, encoding: str, count: int, variant: int) -> byte
         _put(group.resource, _POD)
         if signal is Signal.LOGS:
             for record in group.scope_logs[0].log_records:
-                _put(record, _attributes(chance.randrange(500)))
+                _put(record, _item_attributes(chance.randrange(500), shape))
                 record.trace_id = chance.randbytes(7) + b"-" + UNNUMBERED
             continue
         spans = group.scope_spans[0].spans
@@ -88,17 +99,18 @@ def _unnumbered(signal: Signal, encoding: str, count: int, variant: int) -> byte
             client.kind, server.kind, server.parent_span_id = _CLIENT, _SERVER, client.span_id
             _put(server.events.add(name="cache miss", time_unix_nano=server.start_time_unix_nano), {"cache": "items"})
         for span in spans:
-            _put(span, {"pod": f"shop-{chance.randrange(20)}"})
+            attributes = _item_attributes(chance.randrange(500), shape)
+            del attributes["http.route"], attributes["code"]  # a span has its own
+            _put(span, attributes)
     return _encoded(message, encoding)
 
 
-@lru_cache(2000)
-def _metrics(input_: str, encoding: str, count: int, step: int, is_delta: bool, job: str) -> bytes:
-    type_, shape = input_.partition("-")[0], _ALL_METRIC_INPUTS[input_]
-    tracks = _tracks(type_, shape, encoding, step, is_delta)
+def _metrics(input_: str, encoding: str, count: int, step: int, shape: Shape, is_delta: bool, job: str) -> bytes:
+    type_, kind = input_.partition("-")[0], _ALL_METRIC_INPUTS[input_].shaped(shape)
+    tracks = _tracks(type_, kind, encoding, step, is_delta)
     metrics = []
-    for number, series in enumerate(samples.by_metric(samples.series_at(step, count, shape))):
-        points = [(_labelled(type_, encoding, one), tracks[one % TRACKS]) for one in series]
+    for number, series in enumerate(samples.by_metric(samples.series_at(step, count, kind))):
+        points = [(_labelled(type_, encoding, one, shape), tracks[one % TRACKS]) for one in series]
         metrics.append(_metric(f"requests.{number}", type_, encoding, is_delta, points))
     group = metrics_pb2.ResourceMetrics()
     _put(group.resource, {"service.name": job, "service.instance.id": "node-1", **_POD})
@@ -128,29 +140,29 @@ def _new_point(type_: str, **fields: Any) -> Any:
     return getattr(metrics_pb2.Metric(), type_).data_points.add(**fields)
 
 
-@cache
-def _labelled(type_: str, encoding: str, series: int) -> bytes:
+@lru_cache(1 << 16)
+def _labelled(type_: str, encoding: str, series: int, shape: Shape) -> bytes:
     point = _new_point(type_)
-    _put(point, _attributes(series))
+    _put(point, _attributes(series, shape))
     return _encoded(point, encoding)
 
 
-def _tracks(type_: str, shape: Shape, encoding: str, step: int, is_delta: bool) -> list[bytes]:
+def _tracks(type_: str, kind: Kind, encoding: str, step: int, is_delta: bool) -> list[bytes]:
     time = (START + step) * 10**9
     start = time - 10**9 if is_delta else (START - 1) * 10**9
-    if not shape.has_start:
+    if not kind.has_start:
         start = 0
     tracks = []
     for track in range(TRACKS):
-        point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, shape, step, track))
-        if shape.has_exemplars:
+        point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, kind, step, track))
+        if kind.has_exemplars:
             trace, value = bytes.fromhex(samples.trace_id(step, track)), samples.gauge_of(step, track)
             point.exemplars.add(time_unix_nano=time, as_double=value, trace_id=trace, span_id=trace[8:])
         tracks.append(_encoded(point, encoding))
     return tracks
 
 
-def _values(type_: str, shape: Shape, step: int, track: int) -> dict[str, Any]:
+def _values(type_: str, kind: Kind, step: int, track: int) -> dict[str, Any]:
     value, gauge = samples.value_of(step, track), samples.gauge_of(step, track)
     match type_:
         case "gauge":
@@ -164,6 +176,6 @@ def _values(type_: str, shape: Shape, step: int, track: int) -> dict[str, Any]:
             counts = samples.classic_buckets_of(step, track)
             return {"count": sum(counts), "sum": value, "bucket_counts": counts, "explicit_bounds": samples.BOUNDS}
         case _:
-            counts = samples.buckets_of(step, track)
-            positive = {"offset": shape.offset(track), "bucket_counts": counts}
+            counts = samples.buckets_of(step, track, kind.shape)
+            positive = {"offset": kind.offset(track), "bucket_counts": counts}
             return {"count": sum(counts), "sum": value, "scale": samples.SCHEMA, "positive": positive}

@@ -4,16 +4,14 @@ In an expression, ``$`` stands for the metric. The timed query sums the expressi
 the reply does not hide the evaluation. Its last reply is compared, and so is the bare expression at one instant.
 """
 
-import contextlib
 import re
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
 
 from bench.matrix._outputs import difference, of_query
-from bench.matrix._runner import Group, Measure, Outcome, timed
+from bench.matrix._runner import Group, Outcome, timed
 from bench.matrix._servers import Pair, api, ask
-from bench.matrix._stored import loaded_servers, window
+from bench.matrix._stored import group_of, window
 from sextant._systems.prometheus.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
 
 METRICS = ("floats", "histograms", "both")
@@ -128,13 +126,7 @@ def groups() -> Iterator[Group]:
             selector = "classic_bucket" if metric == "floats" and name in _OF_BUCKETS else metric
             must_find = metric == "both" and not name.startswith(("absent", "start_timestamp"))
             rows[f"{name}/{metric}"] = Query(re.sub(r"\$(?!\d)", selector, template), is_scalar, must_find)
-    yield Group(_start, rows)
-
-
-@contextlib.asynccontextmanager
-async def _start(_rows: Sequence[Query]) -> AsyncIterator[Measure]:
-    async with loaded_servers() as servers:
-        yield partial(_measure, servers)
+    yield group_of(rows, _measure)
 
 
 async def _measure(servers: Pair, row: Query) -> Outcome:

@@ -1,7 +1,6 @@
 """Rows that read samples, exemplars and labels out of the metrics server."""
 
-import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from urllib.parse import urlencode
@@ -9,9 +8,9 @@ from urllib.parse import urlencode
 from bench._machine import CLOCK
 from bench.matrix import _outputs as outputs
 from bench.matrix._exposition import PROTOBUF
-from bench.matrix._runner import Group, Measure, Outcome, timed
+from bench.matrix._runner import Group, Outcome, timed
 from bench.matrix._servers import Pair, ask
-from bench.matrix._stored import END, loaded_servers, window
+from bench.matrix._stored import END, group_of, window
 from sextant._shared.promlib.prompb import V1
 from sextant._systems.prometheus.remote.compression import pack
 
@@ -37,11 +36,12 @@ def groups() -> Iterator[Group]:
     rows = {f"{name}/{metric}": row for metric in _METRICS for name, row in _reads(metric)}
     question = partial(_in_window, {"query": "exemplars"})
     rows["query_exemplars/exemplars"] = Read("/api/v1/query_exemplars", question, outputs.of_exemplars)
-    yield Group(_start, dict(sorted(rows.items())))
+    yield group_of(dict(sorted(rows.items())), _measure)
     federated = {
         f"federate-protobuf/{metric}": _federation(metric, PROTOBUF) for metric in _METRICS if metric != "churn"
     }
-    yield Group(_start, federated | {"federate-text/floats": _federation("floats", "text/plain")})
+    federated["federate-text/floats"] = _federation("floats", "text/plain")
+    yield group_of(federated, _measure, _looking_back_to_the_samples)
 
 
 def _federation(metric: str, accepted: str) -> Read:
@@ -78,13 +78,9 @@ def _read_request(metric: str, form: int, step: int) -> bytes:
     return pack(request.SerializeToString())
 
 
-@contextlib.asynccontextmanager
-async def _start(rows: Sequence[Read]) -> AsyncIterator[Measure]:
-    lookback = 300
-    if rows[0].target == "/federate":  # it looks back from the present, and the samples end earlier
-        lookback += int(CLOCK.now()) - END
-    async with loaded_servers(f"--query.lookback-delta={lookback}s") as servers:
-        yield partial(_measure, servers)
+def _looking_back_to_the_samples() -> list[str]:
+    """Return the flags for federation, which looks back from the present. The samples end earlier."""
+    return [f"--query.lookback-delta={300 + int(CLOCK.now()) - END}s"]
 
 
 async def _measure(servers: Pair, row: Read) -> Outcome:

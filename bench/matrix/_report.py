@@ -1,6 +1,7 @@
 """The matrix's summary as Markdown, and its plot as SVG. Failed rows are listed, and are in no mean."""
 
 import math
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from html import escape
@@ -73,6 +74,7 @@ def summary(parts: Parts) -> str:
         subjects[topic] = [one for one in everything if matches(one.scenario, *patterns)]
     worst = sorted(_ratios(everything), reverse=True)[:_WORST]
     lists = {
+        "Seeds": sorted({seed for one in everything for seed in re.findall(r"seed (-?\d+):", one.how)}),
         "The worst rows": [f"`{name}` {_short(ratio)}" for ratio, name in worst],
         "Capped": [f"`{one.scenario}`" for one in everything if "capped" in one.how],
         "Failed, or with unequal output": [f"`{one.scenario}`" for one in everything if one.failure],

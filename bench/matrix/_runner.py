@@ -7,6 +7,7 @@ import asyncio
 import itertools
 import os
 import sys
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
@@ -15,6 +16,7 @@ from typing import Any
 from bench import Result
 from bench._machine import CLOCK
 from bench.matrix._report import matches
+from bench.matrix._shapes import SEED, Shape, drawn
 from bench.prometheus._servers import SCALE, Processes, Server, scaled
 
 IS_SMOKE = os.environ.get("SEXTANT_BENCH_SMOKE") == "1"
@@ -37,15 +39,19 @@ class Cost:
 
 Outcome = tuple[Cost, str]
 """A row's cost, and the first difference between the two outputs, if any."""
-Measure = Callable[[Any], Awaitable[Outcome]]
+Measure = Callable[[Any, Shape], Awaitable[Outcome]]
 
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """Rows by name. ``start`` runs the servers for some of the rows, and gives the function that measures one."""
+    """Rows by name. ``start`` runs the servers for some of the rows, and gives the function that measures one.
+
+    ``shared_data`` names data that is loaded once for many rows. Only rows of the same shape then share servers.
+    """
 
     start: Callable[[Sequence[Any]], AbstractAsyncContextManager[Measure]]
     rows: Mapping[str, Any]
+    shared_data: str = ""
 
 
 def sized(count: int) -> int:
@@ -70,7 +76,8 @@ def run_groups(groups: Sequence[Group], title: str) -> Iterator[Result]:
     async def run() -> None:
         try:
             for group in groups:
-                await _run_group(group, results.put_nowait)
+                for part in _by_shared_shape(group):
+                    await _run_group(part, results.put_nowait)
         finally:
             results.put_nowait(None)
 
@@ -79,6 +86,15 @@ def run_groups(groups: Sequence[Group], title: str) -> Iterator[Result]:
         while result := runner.run(results.get()):
             yield replace(result, label=f"{title}: `{result.scenario}`")
         task.result()
+
+
+def _by_shared_shape(group: Group) -> list[Group]:
+    if not group.shared_data:
+        return [group]
+    parts: dict[Shape, dict[str, Any]] = defaultdict(dict)
+    for name, row in group.rows.items():
+        parts[drawn(name, group.shared_data)][name] = row
+    return [replace(group, rows=rows) for rows in parts.values()]
 
 
 async def _run_group(group: Group, report: Callable[[Result], None]) -> None:
@@ -90,28 +106,33 @@ async def _run_group(group: Group, report: Callable[[Result], None]) -> None:
             async with group.start(list(waiting.values())) as measure:
                 for name in list(waiting):
                     affected = [name]
+                    shape = drawn(name, group.shared_data)
                     async with asyncio.timeout(_ROW_TIMEOUT_SECONDS):
-                        report(_result(name, *await measure(waiting[name])))
+                        report(_result(name, shape, *await measure(waiting[name], shape)))
                     del waiting[name]
         except Exception as error:
             if not waiting:
                 raise
             for name in affected:
-                report(Result(name, 0.0, "CPU ms", "", failure=repr(error)[:600]))
+                report(Result(name, 0.0, "CPU ms", _origin(drawn(name, group.shared_data)), failure=repr(error)[:600]))
                 del waiting[name]
 
 
-def _result(name: str, cost: Cost, difference: str) -> Result:
+def _origin(shape: Shape) -> str:
+    return f"seed {SEED}: {shape}"
+
+
+def _result(name: str, shape: Shape, cost: Cost, difference: str) -> Result:
     failure = f"unequal output: {difference}" if difference else ""
     if IS_SMOKE:
-        return Result(name, int(not failure), "passed", "", failure=failure)
+        return Result(name, int(not failure), "passed", _origin(shape), failure=failure)
     how = f"mean of {cost.steps} steps"
     if cost.seconds[1] < ENOUGH_SECONDS:
         how += f", capped when the original had used {cost.seconds[1]:.3f} s"
     if "SEXTANT_BENCH_SCALE" in os.environ:
         how += f", peak memory {cost.peaks[0]:.0f} and {cost.peaks[1]:.0f} MiB"
     ours, theirs = (round(1000 * seconds / cost.steps, 4) for seconds in cost.seconds)
-    return Result(name, ours, "CPU ms", how, theirs, failure=failure)
+    return Result(name, ours, "CPU ms", f"{how}; {_origin(shape)}", theirs, failure=failure)
 
 
 async def settled(servers: Sequence[Server | Processes], delay: float) -> None:

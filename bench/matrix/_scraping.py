@@ -8,7 +8,7 @@ target is down. A server that sends on is timed until it has sent everything, th
 import asyncio
 import contextlib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -16,8 +16,9 @@ from bench.matrix import _exposition
 from bench.matrix._outputs import Output, compared, of_exemplars, of_otlp, of_query, of_remote_write
 from bench.matrix._remote_write import VERSIONS
 from bench.matrix._runner import ENOUGH_SECONDS, IS_SMOKE, Cost, Group, Outcome, settled, sized
-from bench.matrix._samples import SAMPLED_ROUTE, SHAPES, START, Shape
+from bench.matrix._samples import KINDS, SAMPLED_ROUTE, START, Kind
 from bench.matrix._servers import Pair, Sink, api, ask, collectors, metrics_servers, sinks
+from bench.matrix._shapes import Shape
 from bench.prometheus._servers import SCALE, Server, listening
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.wire.http.messages import Request, Response
@@ -27,7 +28,7 @@ from sextant._systems.collector.pdata.signal import Signal
 class Format(NamedTuple):
     protocol: str
     content_type: str
-    shapes: Sequence[str]
+    kinds: Sequence[str]
 
 
 _TEXT = ("floats", "classic", "summaries", "churn")
@@ -58,20 +59,20 @@ class Scrape:
     """``sends`` is a version of remote write, ``otlp``, or nothing."""
 
     format: Format
-    shape: Shape
+    kind: Kind
     sends: str = ""
     is_collector: bool = False
 
 
 def server_groups() -> Iterator[Group]:
     rows = {
-        f"scrape-{name}/{shape}": Scrape(format_, SHAPES[shape])
+        f"scrape-{name}/{kind}": Scrape(format_, KINDS[kind])
         for name, format_ in FORMATS.items()
-        for shape in format_.shapes
+        for kind in format_.kinds
     }
     for version in VERSIONS:
-        for shape in ("floats", "native", "exemplars", "churn"):
-            rows[f"forward-{version}/{shape}"] = Scrape(_first_format(shape), SHAPES[shape], version)
+        for kind in ("floats", "native", "exemplars", "churn"):
+            rows[f"forward-{version}/{kind}"] = Scrape(_first_format(kind), KINDS[kind], version)
     yield Group(lambda _: contextlib.nullcontext(_measure), rows)
 
 
@@ -81,15 +82,15 @@ def collector_groups() -> Iterator[Group]:
         ("scrape-to-remote-write", "1.0", ("floats", "classic", "native")),
     )
     rows = {
-        f"{name}/{shape}": Scrape(_first_format(shape), SHAPES[shape], sends, is_collector=True)
-        for name, sends, shapes in routes
-        for shape in shapes
+        f"{name}/{kind}": Scrape(_first_format(kind), KINDS[kind], sends, is_collector=True)
+        for name, sends, kinds in routes
+        for kind in kinds
     }
     yield Group(lambda _: contextlib.nullcontext(_measure), rows)
 
 
-def _first_format(shape: str) -> Format:
-    return next(format_ for format_ in FORMATS.values() if shape in format_.shapes)
+def _first_format(kind: str) -> Format:
+    return next(format_ for format_ in FORMATS.values() if kind in format_.kinds)
 
 
 class _Target:
@@ -103,8 +104,8 @@ class _Target:
         self.finished = asyncio.Event()
         self._seen: set[int] = set()
         self._content_type = row.format.content_type
-        count = _SERIES.get(row.shape.type, _NATIVE_SERIES) // (2 if row.sends else 1)
-        self._page = cache(partial(_exposition.page, self._content_type, row.shape, sized(count)))
+        count = _SERIES.get(row.kind.type, _NATIVE_SERIES) // (2 if row.sends else 1)
+        self._page = cache(partial(_exposition.page, self._content_type, row.kind, sized(count)))
         self._page(0)  # encoding all labels would take longer than a scrape may
 
     async def __call__(self, request: Request) -> Response:
@@ -131,8 +132,8 @@ def _config(row: Scrape, address: str, side: int, interval_ms: int, sink: Sink) 
         "scrape_interval": f"{round(interval_ms * max(SCALE, 1))}ms",
         "metrics_path": f"/{side}",
         "scrape_protocols": [row.format.protocol],
-        "scrape_native_histograms": row.shape.type.startswith("native"),
-        "convert_classic_histograms_to_nhcb": row.shape.type == "native-custom",
+        "scrape_native_histograms": row.kind.type.startswith("native"),
+        "convert_classic_histograms_to_nhcb": row.kind.type == "native-custom",
         "static_configs": [{"targets": [address]}],
     }
     config: JSONObject = {"scrape_configs": [job]}
@@ -151,7 +152,8 @@ def _config(row: Scrape, address: str, side: int, interval_ms: int, sink: Sink) 
     return config
 
 
-async def _measure(row: Scrape) -> Outcome:
+async def _measure(row: Scrape, shape: Shape) -> Outcome:
+    row = replace(row, kind=row.kind.shaped(shape))
     for interval_ms in _INTERVALS_MS:
         cost, outputs = await _attempt(row, interval_ms)
         arrived = [sum(len(points) for key, points in output.items() if "page" in key) for output in outputs]

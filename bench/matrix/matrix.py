@@ -1,6 +1,7 @@
 """CPU time beside the original's for every ordinary input of the metrics server, collector, control plane and store.
 
 ``matrix.promql.rate,sum/floats,*/both`` runs the rows that match one of the patterns or lie below it.
+``SEXTANT_BENCH_SEED=7`` gives the inputs other shapes.
 ``SEXTANT_BENCH_SMOKE=1`` only compares outputs, on small inputs.
 ``SEXTANT_BENCH_SCALE=10`` makes each request, page and queried metric ten times as large, and reports peak memory.
 """

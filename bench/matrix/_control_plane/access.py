@@ -73,7 +73,7 @@ async def _static_tokens(count: int, plane: Plane) -> Step:
 
 
 async def _account_tokens(count: int, plane: Plane) -> Step:
-    accounts = [new("ServiceAccount", f"robot-{number}") for number in range(count)]
+    accounts = [new("ServiceAccount", f"robot-{number}") for number in range(plane.count(count))]
     await plane.given(*accounts)
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     replies = [await plane.send("POST", f"{plane.path(account)}/token", request) for account in accounts]
@@ -121,7 +121,7 @@ async def _reading(caller: Plane, path: str) -> Step:
 
 
 async def _rbac(kind: str, count: int, plane: Plane) -> Step:
-    await plane.given(config := new("ConfigMap", "web", data={"a": "b"}), *_bindings(count, kind))
+    await plane.given(config := new("ConfigMap", "web", data={"a": "b"}), *_bindings(plane.count(count), kind))
     return await _reading(_with_certificate(plane, lambda pki: pki.client("ann", "ann")), plane.path(config))
 
 
@@ -137,7 +137,7 @@ async def _escalation(plane: Plane) -> Step:
     grant = objects.binding("grant", "granted", "bob", "RoleBinding")
 
     def step(_number: int) -> Awaitable[Any]:
-        return ann.send("POST", f"{ann.collection(grant)}?dryRun=All", grant)
+        return ann.post(grant, "?dryRun=All")
 
     await eventually(partial(step, 0))
     return step
@@ -145,13 +145,13 @@ async def _escalation(plane: Plane) -> Step:
 
 async def _node(count: int, plane: Plane) -> Step:
     """A kubelet reads a ConfigMap that pods of all nodes mount, and reports its pod's status."""
-    pods = [pod(f"web-{number}", nodeName=f"node-{number // 4}") for number in range(count)]
+    pods = [pod(f"web-{number}", nodeName=f"node-{number // 4}") for number in range(plane.count(count))]
     await plane.given(config := new("ConfigMap", "web", data={"a": "b"}), *pods)
     kubelet = _with_certificate(plane, lambda pki: pki.client("node-0", "system:node:node-0", ["system:nodes"]))
     read = await _reading(kubelet, plane.path(config))
 
     async def step(number: int) -> Any:
-        status = {"status": objects.running(1, is_ready=number % 2 == 0)}
+        status = {"status": objects.running(1, plane.shape, is_ready=number % 2 == 0)}
         return await read(number), await kubelet.merge(pods[0], status, "/status")
 
     return step

@@ -48,7 +48,7 @@ Send = Callable[[Plane, int], Awaitable[Any]]
 
 def _dry_run(obj: JSONObject) -> Send:
     """A dry run passes admission, and stores nothing that would change the later steps."""
-    return lambda plane, _: plane.send("POST", f"{plane.collection(obj)}?dryRun=All", obj)
+    return lambda plane, _: plane.post(obj, "?dryRun=All")
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +149,7 @@ _CASES = {
 
 
 async def _configured(case: _Case, count: int, plane: Plane) -> Step:
-    await plane.given(*(obj for number in range(count) for obj in case.configure(number)))
+    await plane.given(*(obj for number in range(plane.count(count)) for obj in case.configure(number)))
     await CLOCK.sleep(_CACHES_SECONDS)
     return partial(case.request, plane)
 

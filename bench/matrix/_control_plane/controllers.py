@@ -65,7 +65,7 @@ async def _pods(plane: Plane, app: str, count: int) -> list[JSONObject]:
 
 
 async def _report_running(plane: Plane, pods: Sequence[JSONObject]) -> None:
-    await each(lambda one: plane.merge(one, {"status": objects.running(1)}, "/status"), pods)
+    await each(lambda one: plane.merge(one, {"status": objects.running(1, plane.shape)}, "/status"), pods)
 
 
 def _answered(
@@ -86,7 +86,7 @@ def _answered(
 
 async def _scaling(kind: str, plane: Plane) -> Step:
     """A workload gets its pods, which become ready. Then it is deleted, and the garbage collector deletes them."""
-    count = sized(200) // 10
+    count = plane.count(sized(200) // 10)
     await plane.given(*(objects.node(f"node-{number}") for number in range(count if kind == "DaemonSet" else 0)))
     spec = {"replicas": count} | ({"podManagementPolicy": "Parallel"} if kind == "StatefulSet" else {})
 
@@ -103,7 +103,7 @@ async def _scaling(kind: str, plane: Plane) -> Step:
 
 
 async def _job(plane: Plane) -> Step:
-    count = sized(200) // 10
+    count = plane.count(sized(200) // 10)
 
     async def step(number: int) -> Any:
         await plane.create(job := objects.job(f"job-{number}", completions=count, parallelism=count))
@@ -125,16 +125,16 @@ async def _finished_job(plane: Plane) -> Step:
 
 async def _flapping(watched: JSONObject, path: str, ready: Callable[[list[JSONObject]], int], plane: Plane) -> Step:
     """One of many pods turns ready and unready, and ``ready`` counts those that the objects at ``path`` know to be."""
-    count = sized(200)
+    count = plane.count(sized(200))
     pods = [
-        pod(f"web-{n}", {"labels": {"app": "web"}}, nodeName="node-0") | {"status": objects.running(n)}
+        pod(f"web-{n}", {"labels": {"app": "web"}}, nodeName="node-0") | {"status": objects.running(n, plane.shape)}
         for n in range(count)
     ]
     await plane.given(objects.node("node-0"))
     await plane.given(watched, *pods)
 
     async def step(number: int) -> Any:
-        await plane.merge(pods[0], {"status": objects.running(0, is_ready=number % 2 == 1)}, "/status")
+        await plane.merge(pods[0], {"status": objects.running(0, plane.shape, is_ready=number % 2 == 1)}, "/status")
         wanted = count - 1 + number % 2
         return ready(await plane.until(path.format(plane.namespace), lambda found: ready(found) == wanted))
 
@@ -153,7 +153,7 @@ async def _mirroring(plane: Plane) -> Step:
     await plane.given(objects.service("web"), endpoints := new("Endpoints", "web"))
 
     async def step(number: int) -> Any:
-        addresses = [{"ip": objects.address(index)} for index in range(50 + number % 2)]
+        addresses = [{"ip": plane.shape.address(index)} for index in range(plane.count(50) + number % 2)]
         await plane.merge(endpoints, {"subsets": [{"addresses": addresses, "ports": [{"name": "http", "port": 80}]}]})
         path = plane.collection(new("EndpointSlice", ""))
         return _ready_endpoints(await plane.until(path, lambda found: _ready_endpoints(found) == len(addresses)))
@@ -164,7 +164,7 @@ async def _mirroring(plane: Plane) -> Step:
 async def _quota(plane: Plane) -> Step:
     await plane.given(quota := new("ResourceQuota", "all", spec={"hard": {"pods": "1M", "requests.cpu": "1M"}}))
     await _seen(plane, quota, lambda found: found.get("status", {}).get("used"))
-    count = sized(200)
+    count = plane.count(sized(200))
     await plane.given(*(pod(f"web-{number}") for number in range(count)))
 
     async def step(_number: int) -> Any:
@@ -187,7 +187,9 @@ async def _new_namespaces(plane: Plane) -> Step:
 async def _deleted_namespace(plane: Plane) -> Step:
     async def step(number: int) -> Any:
         await new_namespace(plane, name := f"{plane.namespace}-{number}")
-        await each(plane.create, (new("Secret", f"s{index}", {"namespace": name}) for index in range(sized(200))))
+        await each(
+            plane.create, (new("Secret", f"s{index}", {"namespace": name}) for index in range(plane.count(sized(200))))
+        )
         await plane.send("DELETE", plane.path(new("Namespace", name)))
         await _gone(plane, new("Namespace", name))
         return True
@@ -200,7 +202,9 @@ async def _dependents(plane: Plane) -> Step:
         uid = (await plane.create(owner := new("ConfigMap", f"owner-{number}")))["metadata"]["uid"]
         reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": f"owner-{number}", "uid": uid}
         owned = {"ownerReferences": [reference | {"blockOwnerDeletion": True}]}
-        await each(plane.create, (new("Secret", f"s{number}-{index}", owned) for index in range(sized(500) // 10)))
+        await each(
+            plane.create, (new("Secret", f"s{number}-{index}", owned) for index in range(plane.count(sized(500) // 10)))
+        )
         await plane.send("DELETE", f"{plane.path(owner)}?propagationPolicy=Foreground")
         await _gone(plane, owner)
         return not await plane.until(plane.collection(new("Secret", "")), _is_empty)
@@ -209,7 +213,7 @@ async def _dependents(plane: Plane) -> Step:
 
 
 async def _binding(plane: Plane) -> Step:
-    await plane.given(*(objects.volume(f"other-{n}", storageClassName="other") for n in range(sized(200))))
+    await plane.given(*(objects.volume(f"other-{n}", storageClassName="other") for n in range(plane.count(sized(200)))))
 
     async def step(number: int) -> Any:
         await plane.create(volume := objects.volume(f"data-{number}", storageClassName="fast"))

@@ -3,6 +3,7 @@
 from typing import Any
 
 from bench.kubernetes.apiserver import replica
+from bench.matrix._shapes import Shape
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.kinds.kinds import catalog
 
@@ -59,17 +60,39 @@ def node(name: str, **spec: Any) -> JSONObject:
     return new("Node", name, {"labels": labels}, spec=spec, status=status)
 
 
-def running(number: int, *, is_ready: bool = True) -> JSONObject:
-    """Return the status that a kubelet reports."""
+def running(number: int, shape: Shape, *, is_ready: bool = True) -> JSONObject:
+    """Return the status that a kubelet reports. Services have IPv4, so a pod with IPv6 has both families."""
     conditions = [{"type": name, "status": str(is_ready)} for name in ("Ready", "ContainersReady")]
     state = {"running": {"startedAt": "2020-06-01T00:00:00Z"}}
     container = {"name": "web", "image": "web:1", "imageID": "", "ready": is_ready, "restartCount": 0, "state": state}
-    ips = {"podIP": address(number), "podIPs": [{"ip": address(number)}]}
+    addresses = dict.fromkeys((Shape().address(number), Shape(is_ipv6=shape.is_ipv6).address(number)))
+    ips = {"podIP": next(iter(addresses)), "podIPs": [{"ip": address} for address in addresses]}
     return {"phase": "Running", "conditions": conditions, "containerStatuses": [container], **ips}
 
 
-def address(number: int) -> str:
-    return f"10.{64 + number // 62500}.{number // 250 % 250}.{1 + number % 250}"
+def shaped(obj: JSONObject, shape: Shape, owner: JSONObject) -> JSONObject:
+    """Return a copy of an object with the labels, annotations, owner, images and settings of a shape."""
+    metadata = dict(obj["metadata"])
+    name = metadata.get("name", "")
+    for section in ("labels", "annotations") if shape.extras else ():
+        extras = {f"bench.example/tag{number}": shape.text("tag", (name, number)) for number in shape.extras}
+        metadata[section] = (metadata.get(section) or {}) | extras
+    if shape.has_owners and not metadata.get("ownerReferences"):
+        metadata["ownerReferences"] = [owner]
+    return dict(_with_shaped_containers(obj, shape, name), metadata=metadata)
+
+
+def _with_shaped_containers(value: Any, shape: Shape, holder: str) -> Any:
+    if not isinstance(value, dict):
+        return value
+    if "containers" in value:
+        return value | {"containers": [_shaped_container(one, shape, holder) for one in value["containers"]]}
+    return {key: _with_shaped_containers(one, shape, holder) for key, one in value.items()}
+
+
+def _shaped_container(container: JSONObject, shape: Shape, holder: str) -> JSONObject:
+    extras = [{"name": f"TAG_{number}", "value": shape.text("tag", (holder, number))} for number in shape.extras]
+    return container | {"image": shape.text(container["image"], holder), "env": [*container.get("env", ()), *extras]}
 
 
 def role(name: str, *resources: str, kind: str = "ClusterRole", group: str = "") -> JSONObject:

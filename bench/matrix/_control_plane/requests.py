@@ -10,7 +10,7 @@ from bench.kubernetes.apiserver import widget, widget_definition
 from bench.matrix._control_plane import objects
 from bench.matrix._control_plane.kinds import usual_objects
 from bench.matrix._control_plane.objects import new, pod
-from bench.matrix._control_plane.servers import Plane, Row, Step, each, eventually, group_of
+from bench.matrix._control_plane.servers import Plane, Row, Step, each, eventually, group_of, group_of_first_steps
 from bench.matrix._runner import Group, sized
 from sextant._shared.foundation.formats import yamlio
 from sextant._shared.foundation.formats.jsonio import JSONObject
@@ -65,7 +65,9 @@ async def _patch(content_type: str, plane: Plane, obj: JSONObject, number: int) 
 async def _put(codec: str, plane: Plane, obj: JSONObject, number: int) -> Any:
     media_type, encode, decode = _CODECS[codec]
     headers = [("content-type", media_type), ("accept", media_type)]
-    return decode((await plane.raw("PUT", plane.path(obj), encode(_deployment(f"web:{number}")), headers)).body)
+    return decode(
+        (await plane.raw("PUT", plane.path(obj), encode(plane.shaped(_deployment(f"web:{number}"))), headers)).body
+    )
 
 
 async def _renew(plane: Plane, obj: JSONObject, number: int) -> Any:
@@ -73,7 +75,7 @@ async def _renew(plane: Plane, obj: JSONObject, number: int) -> Any:
 
 
 async def _create(query: str, plane: Plane) -> Step:
-    return lambda number: plane.send("POST", plane.collection(pod("")) + query, pod(f"web-{number}"))
+    return lambda number: plane.post(pod(f"web-{number}"), query)
 
 
 async def _then(request: Callable[[Plane, JSONObject], Awaitable[Any]], plane: Plane) -> Step:
@@ -106,7 +108,7 @@ async def _debug(plane: Plane, obj: JSONObject) -> Any:
 
 
 async def _delete_collection(plane: Plane) -> Step:
-    maps = [new("ConfigMap", f"map-{number}", data={"a": "b"}) for number in range(sized(1000) // 10)]
+    maps = [new("ConfigMap", f"map-{number}", data={"a": "b"}) for number in range(plane.count(sized(1000) // 10))]
 
     async def step(_number: int) -> Any:
         await each(plane.create, maps)
@@ -116,7 +118,7 @@ async def _delete_collection(plane: Plane) -> Step:
 
 
 async def _status(plane: Plane, obj: JSONObject, number: int) -> Any:
-    patch = {"status": objects.running(1, is_ready=number % 2 == 0)}
+    patch = {"status": objects.running(1, plane.shape, is_ready=number % 2 == 0)}
     return await plane.send("PATCH", f"{plane.path(obj)}/status", patch, STRATEGIC_PATCH)
 
 
@@ -222,4 +224,4 @@ def groups() -> list[Group]:
         "document/openapi-v2": partial(_document, "/openapi/v2", "application/json"),
         "document/openapi-v3": _openapi_of_all_groups,
     }
-    return [group_of(rows)]
+    return [group_of(rows), group_of_first_steps({"document/openapi-v3-first": _openapi_of_all_groups})]

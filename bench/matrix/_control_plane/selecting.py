@@ -46,9 +46,13 @@ async def _add_namespace(plane: Plane) -> None:
     await new_namespace(plane, NAMESPACE)
 
 
+def _pod_count(plane: Plane) -> int:
+    return min(plane.count(sized(2000)), sized(_CHECKED_PODS))
+
+
 async def add_pods(plane: Plane) -> None:
     await plane.once(_add_namespace)
-    await each(plane.create, map(_pod, range(sized(2000))))
+    await each(plane.create, map(_pod, range(_pod_count(plane))))
 
 
 def _copy(usual: JSONObject, number: int) -> JSONObject:
@@ -65,7 +69,7 @@ def _copy(usual: JSONObject, number: int) -> JSONObject:
 def _adding(usual: JSONObject) -> Callable[[Plane], Any]:
     async def add(plane: Plane) -> None:
         await plane.once(_add_namespace)
-        await each(plane.create, (_copy(usual, number) for number in range(sized(500))))
+        await each(plane.create, (_copy(usual, number) for number in range(plane.count(sized(500)))))
 
     return add
 
@@ -144,7 +148,9 @@ async def _pod_security_dry_run(plane: Plane) -> Step:
     async def step(_number: int) -> Any:
         reply = await plane.raw("PATCH", f"/api/v1/namespaces/{NAMESPACE}?dryRun=All", patch, headers)
         warnings = reply.headers.get_all("warning")
-        if sized(2000) > _CHECKED_PODS:  # the original checks an arbitrary sample, and names the first pod of that
+        if (
+            _pod_count(plane) > _CHECKED_PODS
+        ):  # the original checks an arbitrary sample, and names the first pod of that
             return [re.sub(r"web-\d+", "web", warning) for warning in warnings]
         return warnings
 
@@ -179,4 +185,4 @@ def groups() -> list[Group]:
         if fields and name in usual:
             add = add_pods if resource.kind == "Pod" else _adding(usual[name])
             rows |= {f"field/{name}/{one}": partial(_by_field, resource, one, add) for one in fields}
-    return [group_of(rows, lambda _: ["--disable-admission-plugins=ServiceAccount"])]
+    return [group_of(rows, lambda _: ["--disable-admission-plugins=ServiceAccount"], shared_data="objects")]

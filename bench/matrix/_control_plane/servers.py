@@ -10,7 +10,8 @@ import re
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +19,10 @@ import orjson
 
 from bench._machine import CLOCK, scratch
 from bench._peers import program
-from bench.matrix._outputs import difference
-from bench.matrix._runner import Group, Measure, Outcome, timed
+from bench.matrix._control_plane.objects import shaped
+from bench.matrix._outputs import compared, difference
+from bench.matrix._runner import Cost, Group, Measure, Outcome, settled, timed
+from bench.matrix._shapes import Shape
 from bench.prometheus._servers import PEERS, Processes
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.foundation.lifecycle import StandaloneHost
@@ -46,10 +49,12 @@ _MANAGERS = ((sys.executable, "-m", "sextant", "run", "kube-controller-manager")
 _FLAGS = ("--service-cluster-ip-range=10.0.0.0/16", "--authorization-mode=Node,RBAC")
 _REPLACED = ("service-cluster-ip-range", "authorization-mode", "disable-admission-plugins")
 _WARM_UP, _AT_ONCE = 3, 16
+_STARTED_SECONDS = 2.0
 _ASSIGNED = re.compile(
     r"(.*-)?uid|resourceVersion|time|\w+Time|\w+Timestamp|timeAdded|clusterIPs?|nodePort|continue|token|.*/credential-id"
 )
-_TOKEN_VOLUME = re.compile(r"kube-api-access-\w{5}")
+_ASSIGNED_PART = re.compile(r'(?<=kube-api-access-)\w{5}|(?<=^k:\{"uid":")[^"]*')
+"""The suffix of a token's volume, and an owner's UID in managed fields."""
 
 Step = Callable[[int], Awaitable[Any]]
 Pairs = Sequence[tuple[str, str]]
@@ -63,12 +68,14 @@ class RefusedError(Exception):
 
 @dataclass(slots=True)
 class Plane:
-    """One control plane. ``namespace`` is the current row's own."""
+    """One control plane. ``namespace`` is the current row's own, and ``owner`` refers to it."""
 
     transport: Transport
     directory: Path
     processes: Processes
     namespace: str = ""
+    owner: JSONObject = field(default_factory=dict)
+    shape: Shape = Shape()  # noqa: RUF009 - immutable
     shared: set[object] = field(default_factory=set)
     cleanup: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
@@ -93,9 +100,20 @@ class Plane:
     def path(self, obj: JSONObject) -> str:
         return f"{self.collection(obj)}/{obj['metadata']['name']}"
 
+    def count(self, usual: int) -> int:
+        """Return how many objects stand for ``usual`` ones in the row's shape. One stays one."""
+        return self.shape.count(usual) if usual > 1 else usual
+
+    def shaped(self, obj: JSONObject) -> JSONObject:
+        return shaped(obj, self.shape, self.owner)
+
+    async def post(self, obj: JSONObject, query: str = "") -> Any:
+        """Send an object to its collection, in the row's shape."""
+        return await self.send("POST", self.collection(obj) + query, self.shaped(obj))
+
     async def create(self, obj: JSONObject) -> Any:
         """Create an object, and then write its status if it has one."""
-        created = await self.send("POST", self.collection(obj), obj)
+        created = await self.post(obj)
         if "status" in obj:
             return await self.merge(obj, {"status": obj["status"]}, "/status")
         return created
@@ -167,7 +185,7 @@ class Plane:
     def _connected(self, config: kubeconfig.ClientConfig) -> Plane:
         client = connect(config)
         self.cleanup.push_async_callback(client.close)
-        return Plane(client.transport, self.directory, self.processes, self.namespace)
+        return replace(self, transport=client.transport)
 
 
 Row = Callable[[Plane], Awaitable[Step]]
@@ -201,7 +219,7 @@ def plain(value: Any) -> Any:
     if isinstance(value, list | tuple):
         return [plain(item) for item in value]
     if isinstance(value, str):
-        return _TOKEN_VOLUME.sub("kube-api-access", value)
+        return _ASSIGNED_PART.sub("", value)
     if not isinstance(value, dict):
         return value
     skipped = ("apiVersion", "kind") if "metadata" in value else ()
@@ -230,15 +248,37 @@ async def serving_tls(
             await server.stop()
 
 
-def group_of(rows: Mapping[str, Row], flags: Flags = lambda _: (), *, has_controllers: bool = False) -> Group:
+def group_of(
+    rows: Mapping[str, Row], flags: Flags = lambda _: (), *, has_controllers: bool = False, shared_data: str = ""
+) -> Group:
     @contextlib.asynccontextmanager
     async def start(_rows: Sequence[Row]) -> AsyncIterator[Measure]:
         async with contextlib.AsyncExitStack() as stack:
             planes = [await stack.enter_async_context(_plane(side, flags, has_controllers)) for side in (0, 1)]
             numbers = iter(range(len(rows)))
-            yield lambda row: _measure(planes, row, f"row-{next(numbers)}", 0.1 if has_controllers else 0.0)
+            yield lambda row, shape: _measure(
+                planes, row, shape, f"row-{next(numbers)}", 0.1 if has_controllers else 0.0
+            )
 
-    return Group(start, rows)
+    return Group(start, rows, shared_data)
+
+
+def group_of_first_steps(rows: Mapping[str, Row]) -> Group:
+    """Return a group in which each row has new servers and only one step, for work that a server does once."""
+
+    async def measure(row: Row, shape: Shape) -> Outcome:
+        async with _plane(0, lambda _: (), False) as ours, _plane(1, lambda _: (), False) as theirs:
+            await settled([ours.processes, theirs.processes], _STARTED_SECONDS)
+            seconds, peaks, outputs = [], [], []
+            for plane in (ours, theirs):
+                step = await row(replace(plane, shape=shape))
+                before = plane.processes.cpu
+                outputs.append(plain(await step(0)))
+                seconds.append(plane.processes.cpu - before)
+                peaks.append(plane.processes.peak_mib)
+            return Cost(seconds, peaks, 1), compared(outputs)
+
+    return Group(lambda _: contextlib.nullcontext(measure), rows)
 
 
 @contextlib.asynccontextmanager
@@ -268,23 +308,32 @@ def _manager(side: int, directory: Path) -> Iterator[int]:
             process.kill()
 
 
-async def _measure(planes: Sequence[Plane], row: Row, namespace: str, delay: float) -> Outcome:
+async def _measure(planes: Sequence[Plane], row: Row, shape: Shape, namespace: str, delay: float) -> Outcome:
     async with contextlib.AsyncExitStack() as stack:
         steps = []
         for plane in planes:
             plane.namespace, plane.cleanup = namespace, await stack.enter_async_context(contextlib.AsyncExitStack())
-            await new_namespace(plane, namespace)
-            steps.append(await row(plane))
+            uid = await new_namespace(plane, namespace)
+            plane.owner = {"apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": uid, "controller": True}
+            plane.shape = shape
+            steps.append(partial(_shaped_step, plane, await row(plane)))
         return await compare_steps([plane.processes for plane in planes], steps, delay, plain)
 
 
-async def new_namespace(plane: Plane, name: str, labels: Mapping[str, str] | None = None) -> None:
-    await plane.send("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+async def _shaped_step(plane: Plane, step: Step, number: int) -> Any:
+    plane.shape = plane.shape.at(number + 1)
+    return await step(number)
+
+
+async def new_namespace(plane: Plane, name: str, labels: Mapping[str, str] | None = None) -> str:
+    """Create a namespace and its default ServiceAccount, and return its UID."""
+    created = await plane.send("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
     try:
         await plane.send("POST", f"/api/v1/namespaces/{name}/serviceaccounts", {"metadata": {"name": "default"}})
     except RefusedError as error:
         if error.status != 409:  # the controller was first
             raise
+    return str(created["metadata"]["uid"])
 
 
 async def compare_steps(

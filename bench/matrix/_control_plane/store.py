@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import hashlib
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
@@ -12,6 +13,7 @@ from typing import Any
 from bench._machine import CLOCK, scratch
 from bench.matrix._control_plane.servers import COMMANDS, Step, compare_steps, each, require_peers
 from bench.matrix._runner import Group, Measure, Outcome, sized
+from bench.matrix._shapes import Shape
 from bench.prometheus._servers import Processes
 from sextant._shared.wire.grpc import GrpcChannel, GrpcError
 from sextant._shared.wire.proto.codec import Fields
@@ -34,7 +36,10 @@ _SERVICES = {
 }
 _SERVICE_OF = {method: service for service, methods in _SERVICES.items() for method in methods.split()}
 _KEYS, _VERSIONS, _PUTS_AT_ONCE = sized(10_000), 16, 50
-_VALUE = b"v" * 300
+_BYTES_FOR_A_CHARACTER = 12
+"""A stored value is so many times as long as the values of its shape: 144 to 720 bytes."""
+_OWNER = 1 << 42
+"""The lease that holds the keys, if they have owners."""
 _ALL = {"key": b"/keys/", "range_end": prefix_end(b"/keys/")}
 _OLD = {"old": 1 + _KEYS // _PUTS_AT_ONCE * (_VERSIONS - 2), "oldest": 1 + _KEYS // _PUTS_AT_ONCE}
 """Revisions that lie two and fifteen changes of each key back."""
@@ -45,7 +50,16 @@ class Store:
     channel: GrpcChannel
     processes: Processes
     token: str = ""
+    shape: Shape = Shape()  # noqa: RUF009 - immutable
+    puts: int = 0
     cleanup: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
+
+    def put(self, key: bytes, size: int = 0) -> Fields:
+        """Return a request that puts a value of the store's shape. Distinct values never recur."""
+        self.puts += 1
+        size = size or self.shape.value_length * _BYTES_FOR_A_CHARACTER
+        value = hashlib.shake_128(b"%d" % self.puts).digest(size) if self.shape.is_distinct else b"v" * size
+        return {"key": key, "value": value, "lease": _OWNER if self.shape.has_owners else 0}
 
     async def call(self, method: str, /, **request: Any) -> Fields:
         path = _path(method)
@@ -80,13 +94,13 @@ def _key(number: int) -> bytes:
     return b"/keys/%08d" % (number % _KEYS)
 
 
-def _puts(first: int, **fields: Any) -> list[Fields]:
-    return [{"request_put": {"key": _key(first + n), "value": _VALUE, **fields}} for n in range(_PUTS_AT_ONCE)]
+def _puts(store: Store, first: int, count: int = _PUTS_AT_ONCE) -> list[Fields]:
+    return [{"request_put": store.put(_key(first + n))} for n in range(count)]
 
 
 async def _change_all(store: Store, times: int = 1) -> None:
     for first in range(0, _KEYS * times, _PUTS_AT_ONCE):
-        await store.call("Txn", success=_puts(first))
+        await store.call("Txn", success=_puts(store, first))
 
 
 def _calls(
@@ -115,14 +129,28 @@ async def _pages(revision: int, store: Store, _number: int) -> Any:
     return count
 
 
+async def _put(store: Store, number: int) -> Any:
+    return [await store.call("Put", **store.put(_key(number)), prev_kv=True)]
+
+
+async def _put_large(store: Store, _number: int) -> Any:
+    return [await store.call("Put", **store.put(b"/large", store.shape.count(500_000)))]
+
+
+async def _put_many(store: Store, number: int) -> Any:
+    count = store.shape.count(_PUTS_AT_ONCE)
+    return [await store.call("Txn", success=_puts(store, number * count, count))]
+
+
 async def _compare_and_swap(store: Store, number: int) -> Any:
     revision = (await store.call("Range", key=_key(number)))["kvs"][0]["mod_revision"]
     compare = [{"target": ENUMS["CompareTarget"]["MOD"], "key": _key(number), "mod_revision": revision}]
-    return await store.call("Txn", compare=compare, success=_puts(number)[:1])
+    return await store.call("Txn", compare=compare, success=_puts(store, number, 1))
 
 
 async def _delete(count: int, store: Store, _number: int) -> Any:
-    await store.call("Txn", success=[{"request_put": {"key": b"/gone/%d" % n, "value": _VALUE}} for n in range(count)])
+    keys = [b"/gone/%d" % n for n in range(store.shape.count(count) if count > 1 else 1)]
+    await store.call("Txn", success=[{"request_put": store.put(key)} for key in keys])
     return await store.call("DeleteRange", key=b"/gone/", range_end=b"/gone0", prev_kv=True)
 
 
@@ -136,14 +164,14 @@ async def _catch_up(revision: int, store: Store, _number: int) -> Any:
 
 
 async def _watched(is_alike: bool, store: Store) -> Step:
-    count = sized(1000) // (10 if is_alike else 1)
+    count = store.shape.count(sized(1000)) // (10 if is_alike else 1)
     requests = [{"create_request": {"key": _key(0 if is_alike else number)}} for number in range(count)]
     receive = await store.cleanup.enter_async_context(store.stream("Watch", *requests))
     for _ in requests:
         await receive()
 
     async def step(_number: int) -> Any:
-        await store.call("Put", key=_key(0), value=_VALUE)
+        await store.call("Put", **store.put(_key(0)))
         return [(await receive())["events"] for _ in range(count if is_alike else 1)]
 
     return step
@@ -156,7 +184,7 @@ async def _lease_life(store: Store, number: int) -> Any:
 
 
 async def _with_leases(method: str, store: Store) -> Step:
-    ids = range(1, 1 + sized(1000))
+    ids = range(1, 1 + store.shape.count(sized(1000)))
     await each(lambda one: store.call("LeaseGrant", TTL=3600, ID=one), ids)
     store.cleanup.push_async_callback(each, lambda one: store.call("LeaseRevoke", ID=one), ids)
     renew = await store.cleanup.enter_async_context(store.stream("LeaseKeepAlive"))
@@ -289,12 +317,12 @@ def _rows() -> dict[str, StoreRow]:
         "Alarm": _calls("Alarm"),
         "MemberList": _calls("MemberList", shown=lambda reply: len(reply["members"])),
         "AuthStatus": _calls("AuthStatus", shown=lambda reply: reply.get("enabled")),
-        "Put": _calls("Put", lambda number: {"key": _key(number), "value": _VALUE, "prev_kv": True}),
-        "Put/large": _calls("Put", lambda _: {"key": b"/large", "value": b"v" * 500_000}),
+        "Put": _steps(_put),
+        "Put/large": _steps(_put_large),
         "Txn/compare-and-swap": _steps(_compare_and_swap),
-        "Txn/many-puts": _calls("Txn", lambda number: {"success": _puts(number * _PUTS_AT_ONCE)}),
+        "Txn/many-puts": _steps(_put_many),
         "DeleteRange/key": _steps(partial(_delete, 1)),
-        "DeleteRange/many": _steps(partial(_delete, 100)),
+        "DeleteRange/many": _steps(partial(_delete, 60)),
         "Watch/many-keys": partial(_watched, False),
         "Watch/alike": partial(_watched, True),
         "LeaseGrant+LeaseRevoke": _steps(_lease_life),
@@ -345,7 +373,6 @@ async def _store(command: Sequence[str], directory: Path) -> AsyncIterator[Store
         async with asyncio.timeout(60):
             while not await _answers(store):
                 await CLOCK.sleep(0.1)
-        await _change_all(store, _VERSIONS)
         yield store
     finally:
         await store.channel.close()
@@ -360,7 +387,16 @@ async def _answers(store: Store) -> bool:
         return False
 
 
-async def _measure(stores: Sequence[Store], row: StoreRow) -> Outcome:
+async def _write_history(store: Store, shape: Shape) -> None:
+    store.shape = shape
+    await store.call("LeaseGrant", TTL=86400, ID=_OWNER)
+    await _change_all(store, _VERSIONS)
+
+
+async def _measure(stores: Sequence[Store], row: StoreRow, shape: Shape) -> Outcome:
+    for store in stores:
+        if not store.puts:
+            await _write_history(store, shape)
     async with contextlib.AsyncExitStack() as stack:
         for store in stores:
             store.cleanup = await stack.enter_async_context(contextlib.AsyncExitStack())
@@ -377,4 +413,4 @@ async def _start(_rows: Sequence[StoreRow]) -> AsyncIterator[Measure]:
 
 
 def groups() -> list[Group]:
-    return [Group(_start, {f"etcd/{name}": row for name, row in _rows().items()})]
+    return [Group(_start, {f"etcd/{name}": row for name, row in _rows().items()}, shared_data="history")]

@@ -12,7 +12,8 @@ from bench.matrix import _components, _otlp, _promql, _reading, _remote_write, _
 from bench.matrix._outputs import compared, difference, of_otlp, of_remote_write
 from bench.matrix._report import TOPICS, matches
 from bench.matrix._runner import Cost, Group, run_groups, selected, timed
-from bench.matrix._samples import SHAPES
+from bench.matrix._samples import KINDS
+from bench.matrix._shapes import Shape, drawn
 from bench.matrix.matrix import groups_of
 from sextant._cluster.distribution import BUILTIN_FACTORIES
 from sextant._shared.foundation.registry import Registry
@@ -80,10 +81,10 @@ def test_every_pattern_of_the_summary_finds_rows():
     assert [one for many in TOPICS.values() for one in many if not any(matches(name, one) for name in names)] == []
 
 
-@pytest.mark.parametrize("shape", ["floats", "native-exemplars", "churn"])
-def test_both_versions_of_remote_write_carry_the_same_changing_samples(shape):
+@pytest.mark.parametrize("kind", ["floats", "native-exemplars", "churn"])
+def test_both_versions_of_remote_write_carry_the_same_changing_samples(kind):
     def decoded(version, step):
-        return of_remote_write(version, [_remote_write.request(version, "job", SHAPES[shape], 20, [step])])
+        return of_remote_write(version, [_remote_write.request(version, "job", KINDS[kind], 20, [step])])
 
     assert compared([decoded("1.0", 3), decoded("2.0", 3)]) == ""
     assert compared([decoded("1.0", 3), decoded("2.0", 4)]) != ""
@@ -92,7 +93,7 @@ def test_both_versions_of_remote_write_carry_the_same_changing_samples(shape):
 @pytest.mark.parametrize("name", ["logs", "gauge", "exponential_histogram-exemplars"])
 def test_both_encodings_of_otlp_carry_the_same_changing_items(name):
     def decoded(encoding, step):
-        return of_otlp(_otlp.signal_of(name), [_otlp.request(name, encoding, 20, step)])
+        return of_otlp(_otlp.signal_of(name), [_otlp.request(name, encoding, 20, step, Shape(is_distinct=True))])
 
     assert compared([decoded("proto", 0), decoded("json", 0)]) == ""
     assert compared([decoded("proto", 0), decoded("proto", 4)]) != ""
@@ -109,7 +110,7 @@ def test_only_rounding_is_no_difference():
 def test_rows_go_on_after_an_unequal_one_and_get_new_servers_after_an_error():
     starts = []
 
-    async def measure(row):
+    async def measure(row, _shape):
         if row == "raises":
             raise RuntimeError("refused")
         return Cost([2.0, 0.1], [0, 0], 10), row
@@ -125,6 +126,44 @@ def test_rows_go_on_after_an_unequal_one_and_get_new_servers_after_an_error():
     assert (results[-1].ratio, "capped" in results[-1].how) == (20, True)
     with pytest.raises(SystemExit, match="no row matches 'd'"):
         selected(groups, ["a", "d"])
+
+
+def test_a_row_draws_its_shape_from_the_seed_and_its_name():
+    assert drawn("a", seed=1) == drawn("a", seed=1)
+    by_seed = {drawn("a", seed=seed) for seed in range(1000)}
+    assert len(by_seed) == 72
+    assert by_seed == {drawn(f"row-{number}", seed=1) for number in range(1000)}
+
+
+def test_rows_share_data_only_with_rows_of_their_shape_and_report_that_shape():
+    loads = []
+
+    def start(_rows):
+        async def measure(_row, shape):
+            shapes.add(shape)
+            return Cost([1.0, 1.0], [0, 0], 1), ""
+
+        loads.append(shapes := set())
+        return contextlib.nullcontext(measure)
+
+    groups = [Group(start, dict.fromkeys(f"row-{number}" for number in range(40)), "data")]
+    hows = {one.scenario: one.how for one in run_groups(groups, "Part")}
+    assert len(hows) == 40
+    assert [len(shapes) for shapes in loads] in ([1] * 2, [1] * 3, [1] * 4)
+    (alone,) = run_groups(selected(groups, ["row-7"]), "Part")
+    assert alone.how == hows["row-7"]
+    assert alone.how.endswith(f": {loads[-1].pop()}")
+
+
+@pytest.mark.parametrize(
+    "trait", [{"is_ipv6": True}, {"is_distinct": True}, {"has_owners": True}, {"lists": "long"}, {"value_length": 60}]
+)
+def test_each_trait_of_a_shape_changes_the_requests(trait):
+    def requests(shape):
+        written = _remote_write.request("1.0", "job", KINDS["floats"].shaped(shape), 20, [0])
+        return {written, *(_otlp.request(name, "proto", 20, 0, shape) for name in ("sum", "traces", "logs"))}
+
+    assert requests(Shape()).isdisjoint(requests(Shape(**trait)))
 
 
 @pytest.mark.parametrize(("ours", "steps"), [(1 / 32, 4), (1.0, 2)])

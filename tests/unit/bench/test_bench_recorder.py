@@ -199,7 +199,8 @@ def test_results_pages_and_the_choice_of_peers_may_differ_from_the_commit(checko
     for name in ("bench/results.json", "bench/etcd/README.md", "bench/etcd/plot.svg", "README.md"):
         (checkout / name).write_text("changed")
     head = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=checkout, text=True).strip()
-    assert measured_commit(checkout, "compiled", {"SEXTANT_ETCD": "etcd", "SEXTANT_BENCH_GRPC_GO": "server"}) == head
+    environment = {"SEXTANT_ETCD": "etcd", "SEXTANT_BENCH_GRPC_GO": "server", "SEXTANT_BENCH_SEED": "7"}
+    assert measured_commit(checkout, "compiled", environment) == head
 
 
 def test_all_reasons_against_recording_are_given_at_once(checkout):
