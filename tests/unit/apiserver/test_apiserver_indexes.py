@@ -14,7 +14,7 @@ from sextant._systems.kubernetes.apiserver.admission.config_cache import KINDS, 
 from sextant._systems.kubernetes.apiserver.admission.matching import Matcher, Target, _covered
 from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject, encode
 from sextant._systems.kubernetes.apiserver.podsecurity.admission import Standard
-from sextant._systems.kubernetes.apiserver.podsecurity.replicas import alike_pods
+from sextant._systems.kubernetes.apiserver.podsecurity.likeness import alike_pods
 from sextant._systems.kubernetes.apiserver.policies.dispatcher import PolicyDispatcher
 from sextant._systems.kubernetes.apiserver.webhooks.admission import WebhookDispatcher
 from tests.support.effort import scaled
@@ -228,3 +228,62 @@ def test_pods_that_are_checked_as_one_violate_the_same_rules():
     assert {name: reasons(first) for first, names in groups for name in names} == {
         name: reasons(pod) for name, pod in pods.items()
     }
+
+
+def stored_pod(name, spec, annotations=None):
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": annotations}, "spec": spec}
+    return StoredObject(b"", 1, encode(pod))
+
+
+def test_pods_that_differ_only_in_what_no_rule_depends_on_are_checked_as_one():
+    def spec(n):
+        context = {"runAsUser": n, "runAsGroup": n, "seLinuxOptions": {"level": f"s0:c{n}"}}
+        container = {"name": f"c{n}", "image": f"web:{n}", "securityContext": context, "ports": [{"hostPort": n}]}
+        container |= {"env": [{"name": "N", "value": str(n)}], "livenessProbe": {"httpGet": {"path": f"/{n}"}}}
+        return {"containers": [container], "volumes": [{"name": f"v{n}", "hostPath": {"path": f"/{n}"}}]}
+
+    assert len(alike_pods(stored_pod(f"web-{n}", spec(n)) for n in range(1, 50))) == 1
+
+
+HOST = {"host": "db"}
+CONTEXTS = [
+    *({key: value} for key in ("privileged", "allowPrivilegeEscalation", "runAsNonRoot") for value in (True, False)),
+    *({key: {"type": one}} for key in ("appArmorProfile", "seccompProfile") for one in ("Unconfined", "Localhost")),
+    *({"seLinuxOptions": {key: "other"}} for key in ("type", "user", "role")),
+    *({"capabilities": {key: ["ALL"]}} for key in ("add", "drop")),
+    *({"sysctls": [{"name": name}]} for name in ("kernel.shm_rmid_forced", "kernel.other")),
+    *({"runAsUser": 0}, {"runAsUser": 1}, {"procMount": "Unmasked"}, {"windowsOptions": {"hostProcess": True}}),
+]
+HANDLERS = [{}, {"httpGet": HOST}, {"tcpSocket": HOST}]
+CONTAINERS = [
+    *({"securityContext": context} for context in CONTEXTS),
+    *({f"{probe}Probe": one} for probe in ("liveness", "readiness", "startup") for one in HANDLERS),
+    *({"lifecycle": {hook: one}} for hook in ("postStart", "preStop") for one in HANDLERS),
+    *({"ports": [{"hostPort": port}]} for port in (0, 80)),
+]
+SPECS = [
+    *({"securityContext": context} for context in CONTEXTS),
+    *(
+        {kind: [{"name": "other", **container}]}
+        for kind in ("containers", "initContainers", "ephemeralContainers")
+        for container in CONTAINERS
+    ),
+    *({key: value} for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers") for value in (True, False)),
+    *({"volumes": [{"name": "data", source: {}}]} for source in ("hostPath", "nfs", "secret")),
+    *({"os": {"name": "windows"}}, {"containers": [{"name": "other"}]}, {}),
+]
+
+
+@pytest.mark.parametrize("version", ["v1.18", "latest"])
+@pytest.mark.parametrize("level", ["baseline", "restricted"])
+def test_no_field_that_a_rule_reads_is_lost_in_grouping(level, version):
+    def reasons(pod):
+        return [violation.reason for violation in Standard(level, version).violations(pod)]
+
+    pods = {}
+    for annotations in (None, {"container.seccomp.security.alpha.kubernetes.io/web": "unconfined"}):
+        for spec in SPECS:
+            name = f"web-{len(pods)}"
+            pods[name] = stored_pod(name, {"containers": [{"name": "web"}]} | spec, annotations)
+    for first, names in alike_pods(pods.values()):
+        assert [name for name in names if reasons(pods[name].document()) != reasons(first)] == []

@@ -15,8 +15,9 @@ from sextant._shared.kube.kinds.workloads.templates import pod_template
 from sextant._systems.kubernetes.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant._systems.kubernetes.apiserver.admission.listers import ObjectLister
 from sextant._systems.kubernetes.apiserver.configfiles import ConfigFile, Section, read_section
+from sextant._systems.kubernetes.apiserver.podsecurity.likeness import alike_pods
 from sextant._systems.kubernetes.apiserver.podsecurity.pod import Pod, Violation, at, plural
-from sextant._systems.kubernetes.apiserver.podsecurity.replicas import alike_pods, prioritized
+from sextant._systems.kubernetes.apiserver.podsecurity.replicas import prioritized
 from sextant._systems.kubernetes.apiserver.podsecurity.standards import LEVELS, violations
 
 PREFIX = "pod-security.kubernetes.io/"

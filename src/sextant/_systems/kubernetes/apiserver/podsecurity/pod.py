@@ -26,15 +26,23 @@ class Pod:
         self.containers: list[JSONObject] = [container for kind in kinds for container in self.spec.get(kind) or ()]
         self.is_excused_as_windows = minor >= 25 and at(self.spec, "os.name") == "windows"
         self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
+        holders = [(POD, self.spec), *((container.get("name", ""), container) for container in self.containers)]
+        self._contexts = [(name, context) for name, holder in holders if (context := holder.get("securityContext"))]
 
     def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
         """Return the values of the securityContext field ``path`` for which ``is_bad`` is true.
 
         They are keyed by container name; the key for the pod-level securityContext is ``POD``.
         """
-        holders = [(POD, self.spec), *((container["name"], container) for container in self.containers)]
-        values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
-        return {name: value for name, value in values if value is not None and is_bad(value)}
+        name, _, inner = path.partition(".")
+        found = {}
+        for holder, context in self._contexts:
+            value = context.get(name)
+            if inner and value is not None:
+                value = value.get(inner)
+            if value is not None and is_bad(value):
+                found[holder] = value
+        return found
 
     def lacking(self, path: str, is_good: Callable[[Any], object] = bool) -> list[str]:
         """Return the names of the containers that neither set nor inherit an allowed value of a securityContext field.
@@ -49,7 +57,9 @@ class Pod:
 
 def at(value: Any, path: str) -> Any:
     for name in path.split("."):
-        value = (value or {}).get(name)
+        if not value:
+            return None
+        value = value.get(name)
     return value
 
 

@@ -1,25 +1,10 @@
-"""Chooses which of a namespace's pods to check: one for all that are alike, and a controller's replicas last."""
+"""Chooses which of a namespace's pods to check: a controller's replicas come last."""
 
-import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
-from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._systems.kubernetes.apiserver.persistence.encoded import StoredObject
-
-_OWN_VALUES = re.compile(rb'"(?:nodeName":"|hostname":"|claimName":"|name":"kube-api-access-)[^"]*')
-"""What differs between the replicas of a workload. No check reads it. Within a JSON string, quotes are escaped."""
-
-
-class _Metadata(msgspec.Struct):
-    name: str
-    annotations: dict[str, str] | None = None
-
-
-class _Pod(msgspec.Struct):
-    metadata: _Metadata
-    spec: msgspec.Raw = msgspec.Raw(b"{}")
 
 
 class _Owner(msgspec.Struct):
@@ -42,7 +27,6 @@ class _Priority(msgspec.Struct):
     spec: _RuntimeClass
 
 
-_decode = msgspec.json.Decoder(_Pod).decode
 _decode_priority = msgspec.json.Decoder(_Priority).decode
 
 
@@ -70,16 +54,3 @@ def prioritized(
         if controller is not None:
             controllers.add(controller)
     return firsts + replicas
-
-
-def alike_pods(pods: Iterable[StoredObject]) -> list[tuple[JSONObject, list[str]]]:
-    """Return the first pod of each group that violates the same rules, and the names of the group's pods."""
-    groups: dict[tuple[object, ...], tuple[JSONObject, list[str]]] = {}
-    for stored in pods:
-        pod = _decode(stored.value)
-        profiles = [item for item in (pod.metadata.annotations or {}).items() if ".security." in item[0]]
-        likeness = (_OWN_VALUES.sub(b"", pod.spec), *profiles)
-        if likeness not in groups:
-            groups[likeness] = stored.document(), []
-        groups[likeness][1].append(pod.metadata.name)
-    return list(groups.values())

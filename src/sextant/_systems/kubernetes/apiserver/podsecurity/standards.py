@@ -26,6 +26,7 @@ _SAFE_VOLUMES = frozenset(
     }
 )
 _HANDLERS = ("livenessProbe", "readinessProbe", "startupProbe", "lifecycle.postStart", "lifecycle.preStop")
+_HANDLER_HOSTS = [f"{handler}.{action}.host" for handler in _HANDLERS for action in ("httpGet", "tcpSocket")]
 # What is allowed, and from which minor version on.
 _SELINUX_TYPES = {"": 0, "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31}
 SAFE_SYSCTLS = {
@@ -108,8 +109,7 @@ def _host_ports(pod: Pod) -> Violations:
 
 
 def _host_probes(pod: Pod) -> Violations:
-    paths = [f"{handler}.{action}.host" for handler in _HANDLERS for action in ("httpGet", "tcpSocket")]
-    bad = [(container["name"], host) for container in pod.containers for path in paths if (host := at(container, path))]
+    bad = [(one["name"], host) for one in pod.containers for path in _HANDLER_HOSTS if (host := at(one, path))]
     if bad and pod.minor >= 34:
         reason, hosts = "probe or lifecycle host", sorted({host for _, host in bad})
         yield Violation(reason, f"{using('container', sorted(dict(bad)))} {named(reason, hosts)}")
