@@ -68,7 +68,9 @@ class Path:
 
     def index(self, position: int) -> Path:
         count_step()  # every kind's validation comes here for each item, and to `key` for each entry
-        return Path(f"{self._text}[{position}]")
+        path = object.__new__(Path)
+        path._text = f"{self._text}[{position}]"
+        return path
 
     def key(self, key: str) -> Path:
         count_step()

@@ -15,7 +15,7 @@ from sextant._shared.kube.apimachinery.validation import (
     qualified_name,
     validate_label_selector,
 )
-from sextant._shared.kube.kinds.strategies.addresses import check_ip, is_plain_ipv4
+from sextant._shared.kube.kinds.strategies.addresses import check_ip, packed_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -28,6 +28,25 @@ PROTOCOLS = ("SCTP", "TCP", "UDP")
 STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 _MAX_DRIVER_NAME = 63
 _URL_PATH = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
+_UNSPECIFIED = "may not be unspecified ({})"
+_LOOPBACK = "may not be in the loopback range (127.0.0.0/8, ::1/128)"
+_LINK_LOCAL = "may not be in the link-local range (169.254.0.0/16, fe80::/10)"
+_LINK_LOCAL_MULTICAST = "may not be in the link-local multicast range (224.0.0.0/24, ff02::/16)"
+_HOST_LOCAL: dict[int, Sequence[tuple[bytes | tuple[bytes, ...], str]]] = {
+    4: (
+        (bytes(4), _UNSPECIFIED),
+        (bytes([127]), _LOOPBACK),
+        (bytes([169, 254]), _LINK_LOCAL),
+        (bytes([224, 0, 0]), _LINK_LOCAL_MULTICAST),
+    ),
+    16: (
+        (bytes(16), _UNSPECIFIED),
+        (bytes(15) + b"\x01", _LOOPBACK),
+        (tuple(bytes([0xFE, second]) for second in range(0x80, 0xC0)), _LINK_LOCAL),
+        (b"\xff\x02", _LINK_LOCAL_MULTICAST),
+    ),
+}
+"""By the length of a packed address: how those start that no endpoint may have, and why."""
 
 
 def one_of(value: Any, allowed: Sequence[str], path: Path, *, required: bool = True) -> list[FieldError]:
@@ -132,19 +151,14 @@ def is_ip(value: str) -> bool:
 
 def endpoint_ip(value: str, path: Path) -> list[FieldError]:
     """Validate an endpoint IP, rejecting host-local addresses such as loopback and link-local."""
-    if is_plain_ipv4(value) and not value.startswith(("0.", "127.", "169.", "224.")):
-        return []
-    if errors := check_ip(value, path):
+    errors = check_ip(value, path)
+    address = packed_ip(value)
+    if errors or address is None:
         return errors
-    address = ipaddress.ip_address(value)
-    reasons = {
-        f"may not be unspecified ({value})": address.is_unspecified,
-        "may not be in the loopback range (127.0.0.0/8, ::1/128)": address.is_loopback,
-        "may not be in the link-local range (169.254.0.0/16, fe80::/10)": address.is_link_local,
-        "may not be in the link-local multicast range (224.0.0.0/24, ff02::/16)": address.is_multicast
-        and (str(address).startswith("224.0.0.") or address.packed[:2] == b"\xff\x02"),
-    }
-    return [field.invalid(path, value, text) for text, holds in reasons.items() if holds]
+    for prefixes, problem in _HOST_LOCAL[len(address)]:
+        if address.startswith(prefixes):
+            return [field.invalid(path, value, problem.format(value))]
+    return []
 
 
 def int_or_percent(value: Any, path: Path) -> list[FieldError]:
@@ -203,4 +217,7 @@ def items(obj: JSONObject, name: str, path: Path) -> list[tuple[JSONObject, Path
 
 def strings(obj: JSONObject, name: str, path: Path) -> list[tuple[str, Path]]:
     """Return the strings in the list field ``name``, each with its field path."""
-    return [(entry or "", path.child(name).index(position)) for position, entry in enumerate(obj.get(name) or ())]
+    if not (entries := obj.get(name)):
+        return []
+    where = path.child(name)
+    return [(entry or "", where.index(position)) for position, entry in enumerate(entries)]

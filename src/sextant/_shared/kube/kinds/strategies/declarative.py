@@ -44,7 +44,7 @@ class _UntrackedPath(Path):
 _UNTRACKED = _UntrackedPath()
 
 
-def with_lazy_paths(check: Callable[[Path], list[FieldError]], path: Path) -> list[FieldError]:
+def with_lazy_paths[T](check: Callable[[Path], list[T]], path: Path) -> list[T]:
     """Run ``check`` without building field paths, and again with them only if it finds errors."""
     return check(path) if check(_UNTRACKED) else []
 

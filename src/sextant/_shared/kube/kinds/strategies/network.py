@@ -1,5 +1,6 @@
 """Strategies of Ingress, NetworkPolicy, EndpointSlice and Endpoints."""
 
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
 from sextant._shared.kube.apimachinery import field, meta
@@ -7,13 +8,14 @@ from sextant._shared.kube.apimachinery.field import Path
 from sextant._shared.kube.apimachinery.validation import dns1123_label, dns1123_subdomain, invalid_each, path_segment
 from sextant._shared.kube.kinds.strategies import checks
 from sextant._shared.kube.kinds.strategies.addresses import (
+    check_block,
     check_canonical_ip,
-    check_cidr,
     check_ip,
     cidr_warnings,
     ip_warnings,
-    parse_cidr,
-    parse_ip,
+    is_strict_subset,
+    packed_ip,
+    parse_block,
 )
 from sextant._shared.kube.kinds.strategies.declarative import (
     LABEL,
@@ -27,6 +29,7 @@ from sextant._shared.kube.kinds.strategies.declarative import (
     max_bytes,
     struct,
     unique_by,
+    with_lazy_paths,
 )
 from sextant._shared.kube.kinds.strategies.generic import SPEC, Strategy, unchanged
 
@@ -39,6 +42,7 @@ _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 _MAX_ENDPOINTS, _MAX_ADDRESSES, _MAX_PORTS = 1000, 100, 20000
 _CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 _APP_PROTOCOL = struct(appProtocol=QUALIFIED_NAME)
+_NODE_NAME = struct(nodeName=SUBDOMAIN)
 _ENDPOINT = struct(
     nodeName=SUBDOMAIN,
     hostname=LABEL,
@@ -94,7 +98,7 @@ class IngressStrategy(Strategy):
 def _check_host(host: str, path: Path) -> list[FieldError]:
     if not host:
         return []
-    if parse_ip(host) is not None:
+    if packed_ip(host) is not None:
         return [field.invalid(path, host, "must be a DNS name, not an IP address")]
     return invalid_each(path, host, dns1123_subdomain(host.removeprefix("*.")))
 
@@ -158,8 +162,7 @@ class NetworkPolicyStrategy(Strategy):
             for rule, path in checks.items(spec, direction, SPEC):
                 for port, where in checks.items(rule, "ports", path):
                     errors += _check_policy_port(port, where)
-                for peer, where in checks.items(rule, peers, path):
-                    errors += _check_peer(peer, where)
+                errors += with_lazy_paths(partial(_check_peers, rule, peers), path)
         kinds = spec.get("policyTypes") or []
         if len(kinds) > 2:
             text = "may not specify more than two policyTypes"
@@ -172,12 +175,22 @@ class NetworkPolicyStrategy(Strategy):
         found = []
         for direction, peers in (("ingress", "from"), ("egress", "to")):
             for rule, path in checks.items(obj.get("spec") or {}, direction, SPEC):
-                for peer, where in checks.items(rule, peers, path):
-                    block = peer.get("ipBlock") or {}
-                    found += cidr_warnings(block.get("cidr") or "", where.child("ipBlock", "cidr"))
-                    for text, place in checks.strings(block, "except", where.child("ipBlock")):
-                        found += cidr_warnings(text, place)
+                found += with_lazy_paths(partial(_peer_warnings, rule, peers), path)
         return found
+
+
+def _check_peers(rule: JSONObject, name: str, path: Path) -> list[FieldError]:
+    return [error for peer, where in checks.items(rule, name, path) for error in _check_peer(peer, where)]
+
+
+def _peer_warnings(rule: JSONObject, name: str, path: Path) -> list[str]:
+    found = []
+    for peer, where in checks.items(rule, name, path):
+        block, inside = peer.get("ipBlock") or {}, where.child("ipBlock")
+        found += cidr_warnings(block.get("cidr") or "", inside.child("cidr"))
+        for text, place in checks.strings(block, "except", inside):
+            found += cidr_warnings(text, place)
+    return found
 
 
 def _check_policy_port(port: JSONObject, path: Path) -> list[FieldError]:
@@ -212,11 +225,14 @@ def _check_peer(peer: JSONObject, path: Path) -> list[FieldError]:
 def _check_block(block: JSONObject, path: Path) -> list[FieldError]:
     if not (network := block.get("cidr")):
         return [field.required(path.child("cidr"), "")]
-    errors, whole = check_cidr(network, path.child("cidr")), parse_cidr(network) if block.get("except") else None
-    for text, where in checks.strings(block, "except", path) if whole is not None else ():
-        errors += check_cidr(text, where)
-        inner = parse_cidr(text)
-        if whole and inner and (inner.network.prefixlen <= whole.network.prefixlen or inner.ip not in whole.network):
+    whole = parse_block(network)
+    errors = check_block(whole, network, path.child("cidr"))
+    if whole is None:
+        return errors
+    for text, where in checks.strings(block, "except", path):
+        inner = parse_block(text)
+        errors += check_block(inner, text, where)
+        if inner and not is_strict_subset(inner, whole):
             errors.append(field.invalid(where, text, "must be a strict subset of `cidr`"))
     return errors
 
@@ -292,7 +308,7 @@ class EndpointsStrategy(Strategy):
                 for entry, where in checks.items(subset, name, path):
                     errors += checks.endpoint_ip(entry.get("ip") or "", where.child("ip"))
                     errors += checks.label(entry.get("hostname"), where.child("hostname"))
-                    errors += struct(nodeName=SUBDOMAIN)(entry, where)
+                    errors += _NODE_NAME(entry, where)
             ports = checks.items(subset, "ports", path)
             for port, where in ports:
                 if not port.get("name") and len(ports) > 1:
