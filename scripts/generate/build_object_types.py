@@ -286,7 +286,7 @@ def typed_dict(name: str, description: str, fields: list[Field]) -> str:
 
 
 def is_recursive(schema: str) -> bool:
-    return schema in schemas.closure(schemas.references(schemas.published(schema)))
+    return schema in schemas.closure(schemas.references(schema))
 
 
 def cluster_meta_fields() -> list[Field]:

@@ -1,5 +1,6 @@
 """The catalogue is what `kubectl api-resources` of a default 1.38 cluster lists."""
 
+import re
 import subprocess
 import sys
 
@@ -95,7 +96,7 @@ def test_no_definition_is_widened_to_null_and_every_reference_resolves():
     for name in schemas.names():
         text = str(schemas.published(name))
         assert "'null'" not in text
-        assert schemas.references(schemas.published(name)) <= set(schemas.names())
+        assert schemas.references(name) == set(re.findall(r"'\$ref': '[^']*/([^'/]+)'", text)) <= set(schemas.names())
 
 
 def test_definition_leaves_required_to_validation_and_published_keeps_it():

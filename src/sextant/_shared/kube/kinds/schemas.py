@@ -7,6 +7,7 @@ not modify them. References look like `#/components/schemas/<name>`.
 validation (`strategies`). `published` and the OpenAPI functions keep it.
 """
 
+import re
 import zlib
 from functools import cache, lru_cache
 from importlib import resources
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 REF_PREFIX = "#/components/schemas/"
+_REFERENCE = re.compile(rb'"\$ref":"#/components/schemas/([^"]+)"')
+"""Finds references in the asset's compact JSON, which takes a tenth of the time of a walk."""
+_INTERNAL_MARKER = re.compile(rb',?"x-kubernetes-preserve-unknown-fields":true')
 _PACKED_PIECE_BYTES = 8192
 _QUANTITY = "io.k8s.apimachinery.pkg.api.resource.Quantity"
 _INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
@@ -28,6 +32,7 @@ _PUBLISHED_SCALARS: dict[str, dict[str, Any]] = {
     _QUANTITY: {"oneOf": [{"type": "string"}, {"type": "number"}]},
     _INT_OR_STRING: {"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]},
 }
+_SCALARS_IN_V2 = {_QUANTITY: {"type": "string"}, _INT_OR_STRING: {"type": "string", "format": "int-or-string"}}
 
 
 @cache
@@ -126,20 +131,9 @@ def enforced(place: str) -> dict[str, list[str]]:
     return _constraints()["enforced"].get(place, {})
 
 
-def references(node: Any) -> set[str]:
-    """Return the names of the definitions that a schema references directly."""
-    found: set[str] = set()
-    queue = [node]
-    while queue:
-        value = queue.pop()
-        if isinstance(value, dict):
-            ref = value.get("$ref")
-            if isinstance(ref, str):
-                found.add(name_of(ref))
-            queue.extend(value.values())
-        elif isinstance(value, list):
-            queue.extend(value)
-    return found
+def references(name: str) -> set[str]:
+    """Return the names of the definitions that the definition ``name`` references directly."""
+    return {found.decode() for found in _REFERENCE.findall(_lines("schemas.z")[name])}
 
 
 def closure(roots: Iterable[str]) -> list[str]:
@@ -151,7 +145,7 @@ def closure(roots: Iterable[str]) -> list[str]:
         if name not in seen:
             checkpoint()
             seen.add(name)
-            queue.extend(references(published(name)))
+            queue.extend(references(name))
     return sorted(seen)
 
 
@@ -174,40 +168,25 @@ def openapi_v2_definitions(roots: Iterable[str]) -> dict[str, dict[str, Any]]:
 def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
     checkpoint()
     texts = descriptions(name)
-    node = published(name)
-    if wrap_refs and name in _PUBLISHED_SCALARS:
-        node = _PUBLISHED_SCALARS[name]
-    elif name == _INT_OR_STRING:
-        node = {"type": "string", "format": "int-or-string"}
-    elif name == _QUANTITY:
-        node = {"type": "string"}
-    node = _publish(node, wrap_refs=wrap_refs)
+    node = _for_document(name, wrap_refs=wrap_refs)
     for field, sub in node.get("properties", {}).items():
         if field in texts:
             sub["description"] = texts[field]
-        if values := enums(name).get(field):
+    for field, values in enums(name).items():
+        if sub := node.get("properties", {}).get(field):
             (sub.get("items") or sub.get("additionalProperties") or sub)["enum"] = list(values)
     return {"description": texts[""], **node} if "" in texts else node
 
 
-def _publish(node: Any, *, wrap_refs: bool) -> Any:
-    """Copy a schema for an OpenAPI document, without Sextant's internal markers.
+def _for_document(name: str, *, wrap_refs: bool) -> dict[str, Any]:
+    """Return a new copy of a definition for an OpenAPI document, without Sextant's internal markers.
 
     References are written in the v3 form if ``wrap_refs`` is set, otherwise in the v2 form.
     """
-    if isinstance(node, list):
-        return [_publish(value, wrap_refs=wrap_refs) for value in node]
-    if not isinstance(node, dict):
-        return node
-    out = {
-        key: _publish(value, wrap_refs=wrap_refs)
-        for key, value in node.items()
-        if not (key == "x-kubernetes-preserve-unknown-fields" and value is True)
-    }
-    ref = out.get("$ref")
-    if isinstance(ref, str):
-        if wrap_refs:  # OpenAPI 3.0 ignores what stands beside $ref, so upstream wraps it
-            out = {"allOf": [{"$ref": out.pop("$ref")}], **out}
-        else:
-            out["$ref"] = "#/definitions/" + name_of(ref)
-    return out
+    if name in _PUBLISHED_SCALARS:
+        return dict(_PUBLISHED_SCALARS[name] if wrap_refs else _SCALARS_IN_V2[name])
+    # OpenAPI 3.0 ignores what stands beside $ref, so upstream wraps it.
+    reference = rb'"allOf":[{\g<0>}]' if wrap_refs else rb'"$ref":"#/definitions/\1"'
+    text = _INTERNAL_MARKER.sub(b"", _lines("schemas.z")[name])
+    node: dict[str, Any] = orjson.loads(_REFERENCE.sub(reference, text))
+    return node

@@ -49,20 +49,17 @@ def definitions_v3(described: Iterable[DescribedResource], custom_schema: Custom
     ``custom_schema`` returns a resource's schema from its CRD, or None for a built-in resource.
     """
     described = list(described)
-    names = {name for entry in described for name in entry.definitions()}
-    found = schemas.openapi_v3_definitions(sorted(names & _built_in()))
+    found = schemas.openapi_v3_definitions(_built_in_roots(described))
     for entry in described:
         custom = custom_schema(entry.resource)
         if custom is not None:
             found |= _custom_definitions(entry, custom, "#/components/schemas/", wrap=True)
-    found |= schemas.openapi_v3_definitions([f"{META}.ObjectMeta", f"{META}.ListMeta"])
     return _with_kinds(found, described)
 
 
 def definitions_v2(described: Iterable[DescribedResource], custom_schema: CustomSchema) -> dict[str, Any]:
     described = list(described)
-    names = {name for entry in described for name in entry.definitions()}
-    found = schemas.openapi_v2_definitions(sorted((names & _built_in()) | {f"{META}.ObjectMeta", f"{META}.ListMeta"}))
+    found = schemas.openapi_v2_definitions(_built_in_roots(described))
     for entry in described:
         custom = custom_schema(entry.resource)
         if custom is not None:
@@ -73,8 +70,10 @@ def definitions_v2(described: Iterable[DescribedResource], custom_schema: Custom
     return _with_kinds(found, described)
 
 
-def _built_in() -> set[str]:
-    return set(schemas.names())
+def _built_in_roots(described: Iterable[DescribedResource]) -> set[str]:
+    """Return the built-in definitions that the resources' operations and metadata refer to."""
+    names = {name for entry in described for name in entry.definitions()}
+    return names.intersection(schemas.names()) | {f"{META}.ObjectMeta", f"{META}.ListMeta"}
 
 
 def _with_kinds(found: dict[str, Any], described: Iterable[DescribedResource]) -> dict[str, Any]:

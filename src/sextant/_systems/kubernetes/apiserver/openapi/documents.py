@@ -1,6 +1,7 @@
 """Rendering operations and definitions as OpenAPI documents of version 3 and version 2."""
 
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any
 
 from sextant._shared.foundation.concurrency.timeslices import checkpoint
@@ -50,7 +51,7 @@ def _paths(entries: Iterable[DescribedResource], operation: Any, parameter: Any)
             checkpoint()
             node = paths.setdefault(item.path, {})
             node[item.method] = operation(item)
-            if item.path_parameters:
+            if item.path_parameters and "parameters" not in node:
                 node["parameters"] = [parameter(path_parameter) for path_parameter in item.path_parameters]
     return dict(sorted(paths.items()))
 
@@ -69,7 +70,7 @@ def _base(item: Operation) -> JSONObject:
 def _operation_v3(item: Operation) -> JSONObject:
     operation = _base(item)
     if item.parameters:
-        operation["parameters"] = [_parameter_v3(parameter) for parameter in item.parameters]
+        operation["parameters"] = list(map(_parameter_v3, item.parameters))
     if item.body:
         schema = {"schema": {"$ref": f"#/components/schemas/{item.body}"}}
         operation["requestBody"] = {"content": dict.fromkeys(item.body_types, schema)}
@@ -81,6 +82,7 @@ def _operation_v3(item: Operation) -> JSONObject:
     return operation
 
 
+@lru_cache(maxsize=64)  # a few parameters recur in every resource
 def _parameter_v3(parameter: Parameter) -> JSONObject:
     rendered: JSONObject = {
         "name": parameter.name,

@@ -6,7 +6,7 @@ Documents are rendered in time slices, from a snapshot of what is served, since 
 import asyncio
 import hashlib
 import io
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -182,20 +182,20 @@ class OpenAPI:
 
 def _json(document: JSONObject, levels: int) -> bytes:
     text = io.BytesIO()  # unlike a join, it copies between the checkpoints
-    text.writelines(_json_pieces(document, levels))
+    _write_json(text, document, levels)
     return text.getvalue()
 
 
-def _json_pieces(value: Any, levels: int) -> Iterator[bytes]:
-    """Yield the JSON of ``value``, with a checkpoint at each member of its outer ``levels`` of objects."""
+def _write_json(text: io.BytesIO, value: Any, levels: int) -> None:
+    """Write the JSON of ``value``, with a checkpoint at each member of its outer ``levels`` of objects."""
     if not (levels and value and isinstance(value, dict)):
         checkpoint()
-        yield orjson.dumps(value)
+        text.write(orjson.dumps(value))
         return
     for position, (key, member) in enumerate(value.items()):
-        yield b"%b%b:" % (b"," if position else b"{", orjson.dumps(key))
-        yield from _json_pieces(member, levels - 1)
-    yield b"}"
+        text.write(b"%b%b:" % (b"," if position else b"{", orjson.dumps(key)))
+        _write_json(text, member, levels - 1)
+    text.write(b"}")
 
 
 def _url(path: str, digest: str) -> str:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import cache
+from typing import NamedTuple
 
 from sextant._shared.kube.apimachinery.gvk import GroupVersionKind
 from sextant._shared.kube.kinds.kinds import Resource, Subresource
@@ -44,16 +46,14 @@ _LIST = ("pretty", "allowWatchBookmarks", *_SELECT, *_SELECT_MORE, "watch")
 _DELETE_MANY = (*_DELETE, *_SELECT, *_SELECT_MORE)
 
 
-@dataclass(frozen=True, slots=True)
-class Parameter:
+class Parameter(NamedTuple):
     name: str
     place: str
     type: str
     description: str
 
 
-@dataclass(frozen=True, slots=True)
-class Operation:
+class Operation(NamedTuple):
     """An OpenAPI operation: one HTTP method on one path.
 
     ``body`` and ``result`` name the request and response schemas, or are "".
@@ -209,7 +209,9 @@ class _OperationBuilder:
             self._kind = GroupVersionKind(subresource.group, subresource.version, subresource.kind)
             suffix = "".join(part.capitalize() for part in subresource.name.split("-"))
         scope = "Namespaced" if "{namespace}" in path else ""
-        self._id = f"{_camel(resource.group)}{resource.version.capitalize()}"
+        group = _camel(resource.group)
+        self._id = f"{group}{resource.version.capitalize()}"
+        self._tag = f"{group[:1].lower()}{group[1:]}_{resource.version}"
         self._of = f"{scope}{resource.kind}{suffix}"
 
     def make(
@@ -232,9 +234,9 @@ class _OperationBuilder:
             action=action,
             id=f"{verb.removesuffix('Collection')}{self._id}{many}{self._of}",
             description=f"{verb} {resource.kind}",
-            tag=f"{_tag(resource.group)}_{resource.version}",
+            tag=self._tag,
             kind=self._kind,
-            parameters=tuple(Parameter(name, "query", *_PARAMETERS[name]) for name in query),
+            parameters=_query_parameters(query),
             path_parameters=tuple(self._path_parameters()),
             body=body,
             body_types=body_types,
@@ -262,8 +264,9 @@ class _OperationBuilder:
             yield Parameter("namespace", "path", "string", "object name and auth scope, such as for teams and projects")
 
 
-def _tag(group: str) -> str:
-    return _camel(group)[:1].lower() + _camel(group)[1:]
+@cache
+def _query_parameters(names: tuple[str, ...]) -> tuple[Parameter, ...]:
+    return tuple(Parameter(name, "query", *_PARAMETERS[name]) for name in names)
 
 
 def _camel(group: str) -> str:
