@@ -24,6 +24,7 @@ from sextant._systems.prometheus.tsdb.storage import MAINTENANCE_SECONDS
 INTERVAL, SCRAPES = 15, 140
 END = START + INTERVAL * SCRAPES
 _TARGETS = 10
+_IDLE_SECONDS = 0.1
 _SERIES = {"floats": 1000, "histograms": 200, "both": 300, "churn": 200, "exemplars": 50}
 
 
@@ -61,8 +62,11 @@ async def _load(servers: Pair, shape: Shape) -> None:
     for scrape in range(SCRAPES):
         for server in servers:
             await ask(server.client, WRITE, _request(scrape, shape), headers("1.0"))
-    if not IS_SMOKE:  # writing these samples' block is no part of the first query
+    while not IS_SMOKE:  # writing and compacting these samples' blocks is no part of any query
+        before = servers[0].cpu
         await settled(servers, MAINTENANCE_SECONDS)
+        if servers[0].cpu - before < _IDLE_SECONDS:
+            return
 
 
 @lru_cache(4 * SCRAPES)
