@@ -9,6 +9,7 @@ from sextant._shared.promlib.model.batch import Batch
 from sextant._shared.promlib.model.histogram import Histogram
 from sextant._systems.prometheus.database import Database
 from sextant._systems.prometheus.tsdb.core.errors import CorruptionError
+from sextant._systems.prometheus.tsdb.core.merge import MergedSeriesSet
 from sextant._systems.prometheus.tsdb.disk.ulids import new_ulid
 from sextant._systems.prometheus.tsdb.prometheus.blockwriter import write_prometheus_block
 
@@ -84,3 +85,23 @@ async def test_arrow(directory):
     assert table["value"].to_pylist() == [0.0, 30.0, 60.0, 0.0, 60.0, 120.0]
     (row,) = Database(directory).query('count_values("value", vector(7))').to_arrow().to_pylist()
     assert (row["label_value"], row["value"]) == ("7", 1)
+
+
+async def test_a_repeated_list_of_series_reads_no_labels_and_follows_changes(open_storage, monkeypatch):
+    reads = []
+    read = MergedSeriesSet.labels
+    monkeypatch.setattr(MergedSeriesSet, "labels", lambda *arguments: reads.append(1) or read(*arguments))
+
+    def instances(start, limit=0):
+        return [dict(labels)["instance"] for labels in storage.series([], start, TIMES[-1], limit)]
+
+    async with open_storage() as storage:
+        storage.target(()).write(Batch(TIMES[0], layout("c", "b"), np.ones(2)))
+        assert instances(START, limit=1) == ["b"]
+        reads.clear()
+        assert instances(START) == ["b", "c"]
+        assert not reads
+        await storage.write_blocks()
+        storage.target(()).write(Batch(TIMES[-1], layout("a", "c"), np.ones(2)))
+        assert instances(START) == ["a", "b", "c"]
+        assert instances(TIMES[-1]) == ["a", "c"]

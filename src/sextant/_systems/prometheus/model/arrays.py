@@ -48,8 +48,8 @@ def counts_without(counts: NDArray[np.intp], is_dropped: NDArray[np.bool_]) -> N
     return remaining
 
 
-def sorted_unique(parts: Sequence[NDArray[np.uint64]]) -> NDArray[np.uint64]:
-    """Return the distinct values of some arrays in ascending order, with less memory than ``np.unique`` takes."""
+def sorted_unique[T: np.integer](parts: Sequence[NDArray[T]]) -> NDArray[T]:
+    """Return the distinct values of arrays in ascending order, with less time and memory than ``np.unique`` takes."""
     values = np.concatenate(parts)
     values.sort()
     return values[run_starts(values)]

@@ -1,7 +1,8 @@
 """Encoding and decoding of the two remote read response types: samples and streamed chunks."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
+from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
@@ -10,12 +11,13 @@ from numpy.typing import NDArray
 from sextant._shared.promlib.columns.columns import (
     HistogramColumns,
 )
-from sextant._shared.promlib.columns.keys import decode_keys
+from sextant._shared.promlib.columns.keys import decode_keys, encode_key
 from sextant._shared.promlib.columns.write_encoder import histogram_fields
 from sextant._shared.promlib.model.labels import Labels, labels_of
 from sextant._shared.promlib.prompb import V1
 from sextant._shared.wire.proto import classes
 from sextant._shared.wire.proto.codec import encode_varint, length_delimited
+from sextant._systems.prometheus.model.arrays import marked_cells
 from sextant._systems.prometheus.model.label_keys import sort_key
 from sextant._systems.prometheus.model.samples import ABSENT, SeriesGroup, is_absent
 from sextant._systems.prometheus.model.sorting import sorted_steps
@@ -23,7 +25,7 @@ from sextant._systems.prometheus.remote import chunk_encoder
 from sextant._systems.prometheus.remote.chunked import frame, frames
 from sextant._systems.prometheus.remote.requests.decoding import decode_request
 from sextant._systems.prometheus.remote.rows import Row, grouped
-from sextant._systems.prometheus.remote.write_request import LATEST_TIME, TIME_WIDTH, encode_labels
+from sextant._systems.prometheus.remote.write_request import LATEST_TIME, TIME_WIDTH
 from sextant._systems.prometheus.tsdb.prometheus.chunks import Samples, decode_chunks
 
 SAMPLES: Final = 0
@@ -32,8 +34,9 @@ CHUNK_SAMPLES: Final = chunk_encoder.CHUNK_SAMPLES
 LARGEST_FRAME: Final = 1 << 20
 """Target frame size in bytes. A single chunk may exceed it."""
 _WIDEST_TIME: Final = 10
-_CACHED_FIELDS: Final = 4096
-"""How many encoded labels and chunk headers one response remembers."""
+_CACHED_HEADERS: Final = 4096
+"""How many chunk headers one response remembers."""
+_CELLS_AT_ONCE: Final = 1 << 14
 _RESPONSE: Final = classes.messages("sextant.remote_read", "Response: 1 results *bytes")["Response"]
 
 Chunk = chunk_encoder.Chunk
@@ -47,20 +50,6 @@ def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
     return labels_of({**external, **dict(labels)}) if external else labels
 
 
-class _EncodedLabels(dict[tuple[str, str], bytes]):
-    """A bounded cache, whose hits are cheaper than those of ``lru_cache``."""
-
-    def __missing__(self, pair: tuple[str, str]) -> bytes:
-        if len(self) >= _CACHED_FIELDS:
-            self.clear()
-        encoded = self[pair] = encode_labels((pair,))
-        return encoded
-
-
-def _label_encoder() -> Callable[[tuple[str, str]], bytes]:
-    return _EncodedLabels().__getitem__
-
-
 def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], max_samples: int) -> bytes:
     """Encode all samples as a remote read ``prometheus.QueryResult``, adding the ``external`` labels to each series.
 
@@ -70,21 +59,32 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], ma
     """
     pieces: list[bytes] = []
     count = 0
-    encode_label = _label_encoder()
     for group in groups:
         count += int((~is_absent(group.values)).sum()) + sum(map(len, group.histograms.values()))
         if count > max_samples:
             raise TooManySamplesError(f"exceeded sample limit ({max_samples})")
-        records = _records(group.times)
-        for place, labels in enumerate(group.labels):
-            values = np.ascontiguousarray(group.values[place], "<f8")
-            records[:, 3:11] = values.view(np.uint8).reshape(-1, 8)
-            series = b"".join(map(encode_label, _with(labels, external))) + records[~is_absent(values)].tobytes()
+        for place, (labels, samples) in enumerate(zip(group.labels, _encoded_floats(group), strict=True)):
+            series = encode_key(_with(labels, external)) + samples
             if place in group.histograms:
                 histograms = HistogramColumns.of(group.histograms[place])
                 series += histogram_fields(histograms.packed, group.times[histograms.places].tolist())
             pieces.append(length_delimited(b"\x0a", series))
     return b"".join(pieces)
+
+
+def _encoded_floats(group: SeriesGroup) -> Iterator[bytes]:
+    """Yield the ``Sample`` messages of each series. Short series are encoded many at a time."""
+    template = _records(group.times)
+    width = template.shape[1]
+    rows_at_once = max(_CELLS_AT_ONCE // max(len(group.times), 1), 1)
+    for first in range(0, len(group.labels), rows_at_once):
+        values = np.ascontiguousarray(group.values[first : first + rows_at_once], "<f8")
+        is_present = ~is_absent(values)
+        records = template.take(marked_cells(is_present)[1], axis=0)
+        records[:, 3:11].view("<f8")[:, 0] = values[is_present]
+        data = records.tobytes()
+        for start, end in pairwise([0, *(is_present.sum(axis=1).cumsum() * width).tolist()]):
+            yield data[start:end]
 
 
 def _records(times: NDArray[np.int64]) -> NDArray[np.uint8]:
@@ -117,11 +117,11 @@ def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: in
 
 def encode_series(groups: Iterable[SeriesGroup], external: Mapping[str, str]) -> dict[str, tuple[bytes, ...]]:
     """Encode each series as a ``prometheus.ChunkedSeries`` for each of its frames. The keys sort as the labels do."""
-    encode_label, chunk_header = _label_encoder(), lru_cache(_CACHED_FIELDS)(_chunk_header)
+    chunk_header = lru_cache(_CACHED_HEADERS)(_chunk_header)
     found: dict[str, tuple[bytes, ...]] = {}
     for stored_labels, chunks in chunk_encoder.chunked_series(groups):
         labels = _with(stored_labels, external)
-        encoded_labels = b"".join(map(encode_label, labels))
+        encoded_labels = encode_key(labels)
         messages, fields, size = [], [encoded_labels], 0
         for begin, end, encoding, data in chunks:
             if size >= LARGEST_FRAME:

@@ -2,20 +2,21 @@
 
 import re
 from bisect import bisect_left
-from functools import cmp_to_key
-from typing import Final
+from functools import cache, cmp_to_key
+from typing import Any, Final
 
 import numpy as np
 
 from sextant._shared.foundation.formats.regex import PatternError, Regex
 from sextant._shared.promlib.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
+from sextant._systems.prometheus.model.label_sets import as_dicts
 from sextant._systems.prometheus.promql.syntax.errors import QueryError
 from sextant._systems.prometheus.promql.syntax.text import is_label_name
 from sextant._systems.prometheus.promql.values.frames import Frame, merged
 from sextant._systems.prometheus.promql.values.grouping import RESERVED
 from sextant._systems.prometheus.promql.values.label_cache import per_series, stop_caching
 
-_CHUNK: Final = re.compile(r"[0-9]+|[^0-9]+")
+_NUMBER: Final = re.compile(r"([0-9]{1,4000})")  # int() refuses much longer ones
 _MAX_CACHED_VALUE: Final = 256
 """The length of the longest new label value that the label cache keeps, as it does not weigh them."""
 
@@ -95,29 +96,25 @@ def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> 
 
     Ties are broken by the full label set.
     """
+    natural_key = cache(_natural_key)
+    values = [[labels.get(name, "") for name in names] for labels in as_dicts(frame.labels)]
 
     def compare(left: int, right: int) -> int:
-        left_labels, right_labels = dict(frame.labels[left]), dict(frame.labels[right])
-        for name in names:
-            values = left_labels.get(name, ""), right_labels.get(name, "")
-            if values[0] != values[1]:
-                return -1 if is_before(*values) else 1
+        for one, other in zip(values[left], values[right], strict=False):
+            if one != other:
+                return -1 if one and other and natural_key(one) <= natural_key(other) else 1
         return -1 if frame.labels[left] < frame.labels[right] else 1
 
     order = sorted(range(len(frame.labels)), key=cmp_to_key(compare), reverse=is_descending)
     return frame.rows(np.array(order, dtype=np.int64))
 
 
-def is_before(left: str, right: str) -> bool:
-    """Whether ``left`` precedes ``right`` in natural sort order."""
-    left_chunks, right_chunks = _CHUNK.findall(left), _CHUNK.findall(right)
-    for left_chunk, right_chunk in zip(left_chunks, right_chunks, strict=False):
-        is_number = left_chunk.isdecimal() and right_chunk.isdecimal()
-        if is_number and int(left_chunk) != int(right_chunk):
-            return int(left_chunk) < int(right_chunk)
-        if not is_number and left_chunk != right_chunk:
-            return bool(left_chunk < right_chunk)
-    return bool(left_chunks) and len(left_chunks) <= len(right_chunks)
+def _natural_key(text: str) -> list[Any]:
+    """Return a value's texts and numbers in turn. A number at its start compares with texts as a digit does."""
+    parts: list[Any] = _NUMBER.split(text)
+    parts[1::2] = map(int, parts[1::2])
+    parts[0] = parts[0] or "0"
+    return parts
 
 
 def labels_of_matchers(matchers: tuple[Matcher, ...]) -> Labels:

@@ -7,6 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant._shared.promlib.model.labels import NAME, Matcher, MatchOp
+from sextant._systems.prometheus.model.arrays import sorted_unique
 from sextant._systems.prometheus.tsdb.core.cache import GenerationalCache
 from sextant._systems.prometheus.tsdb.core.regex_matcher import alternatives, prefix
 from sextant._systems.prometheus.tsdb.core.shapes import Ids, Refs
@@ -137,8 +138,8 @@ def label_values(
     for shape in shapes:
         if name in shape.names:
             rows = _matching_rows(shape, verdicts, matchers)
-            value_ids.append(np.unique(shape.view()[0][rows, shape.names.index(name)]))
-    return np.unique(np.concatenate(value_ids))
+            value_ids.append(sorted_unique([shape.view()[0][rows, shape.names.index(name)]]))
+    return sorted_unique(value_ids)
 
 
 def _matching_refs(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:

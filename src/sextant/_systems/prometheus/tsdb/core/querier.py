@@ -3,19 +3,16 @@
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
-from typing import Final
 
 import numpy as np
 
 from sextant._shared.promlib.model.labels import Labels, Matcher
 from sextant._systems.prometheus.model.samples import SeriesGroup
-from sextant._systems.prometheus.model.sorting import sorted_series, sorted_texts
+from sextant._systems.prometheus.model.sorting import sorted_texts
 from sextant._systems.prometheus.tsdb.core.merge import MergedSeriesSet
 from sextant._systems.prometheus.tsdb.core.scan import SelectedSeries
 from sextant._systems.prometheus.tsdb.core.selection_cache import SelectionCache
 from sextant._systems.prometheus.tsdb.core.series_set import Source
-
-_SERIES_AT_ONCE: Final = 4096
 
 
 class Querier(ABC):
@@ -35,18 +32,13 @@ class Querier(ABC):
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
         """Return the series that match any matcher set and may have samples in the range, without reading samples."""
-        return sorted_series(self._label_sets(matcher_sets, start, end), limit)
-
-    def _label_sets(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int) -> Iterator[Labels]:
         merged = MergedSeriesSet(self.sources(start, end), matcher_sets or [()])
         is_in_range = np.zeros(merged.count, np.bool_)
         for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
             if not is_in_range[series_ids].all():
                 for piece in source.pieces(refs, start, end):
                     is_in_range[series_ids[piece.members]] = True
-        found = np.flatnonzero(is_in_range)
-        for first in range(0, len(found), _SERIES_AT_ONCE):
-            yield from merged.labels(found[first : first + _SERIES_AT_ONCE])
+        return self.selections.sorted_labels(merged, np.flatnonzero(is_in_range), limit)
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         sources = self.sources(start, end)

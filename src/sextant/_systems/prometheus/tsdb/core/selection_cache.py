@@ -1,6 +1,6 @@
 """Selections: the series that match a selector, joined across heads and blocks, and cached across queries."""
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from sextant._shared.promlib.model.labels import Labels, Matcher
 from sextant._systems.prometheus.model.arrays import run_starts
+from sextant._systems.prometheus.model.sorting import sorted_series
 from sextant._systems.prometheus.tsdb.core.cache import GenerationalCache
 from sextant._systems.prometheus.tsdb.core.errors import NotCachedError
 from sextant._systems.prometheus.tsdb.core.merge import MAX_LABELS, MergedSeriesSet
@@ -29,6 +30,7 @@ SEGMENT_SAMPLES_PER_COLUMN_BLOCK: Final = 1 << 13
 CACHE_SECONDS: Final = 120.0
 """An entry that is not used stays in the caches for between once and twice this time."""
 
+_SERIES_AT_ONCE: Final = 4096
 _SELECTION_WEIGHT: Final = 128
 _OBJECT_WEIGHT: Final = 2
 """The memory of an empty selection, and of a label set or the reader of a column block, in series."""
@@ -220,11 +222,25 @@ def _key(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end
     return (*matchers, *map(id, sources), start // DAY, end // DAY)
 
 
+@dataclass(frozen=True, slots=True)
+class _Listing:
+    """The sorted labels of some series, and the heads and blocks that they were read from."""
+
+    sources: Sequence[Source]
+    labels: list[Labels]
+
+
+def _label_sets(merged: MergedSeriesSet, numbers: NDArray[np.intp]) -> Iterator[Labels]:
+    for first in range(0, len(numbers), _SERIES_AT_ONCE):
+        yield from merged.labels(numbers[first : first + _SERIES_AT_ONCE])
+
+
 class SelectionCache:
-    """The selections and decoded pages of recent queries. It is bounded and thread-safe."""
+    """The selections, lists of series and decoded pages of recent queries. It is bounded and thread-safe."""
 
     def __init__(self) -> None:
         self._selections = GenerationalCache[Selection](MAX_CACHED_SERIES)
+        self._listings = GenerationalCache[_Listing](MAX_LABELS)
         self._pages: PageCache = GenerationalCache(MAX_CACHED_BYTES)
         self._columns: PageCache = GenerationalCache(MAX_CACHED_COLUMN_BYTES)
         self._aged_at = 0.0
@@ -254,12 +270,25 @@ class SelectionCache:
             raise NotCachedError
         return selection
 
+    def sorted_labels(self, merged: MergedSeriesSet, numbers: NDArray[np.intp], limit: int) -> list[Labels]:
+        """Return the sorted labels of some merged series: the first ``limit``, or all for 0."""
+        if not 0 < len(numbers) <= MAX_LABELS - _SELECTION_WEIGHT:
+            return sorted_series(_label_sets(merged, numbers), limit)
+        # A series reference keeps its labels for as long as its head or block exists.
+        key = tuple((id(source), refs.tobytes()) for source, _, refs in merged.origins(numbers))
+        if (listing := self._listings.get(key)) is None:
+            listing = _Listing(merged.sources, sorted_series(_label_sets(merged, numbers)))
+            self._listings.put(key, listing, _SELECTION_WEIGHT + len(numbers))
+        return listing.labels[: limit or None]
+
     def expire(self, sources: Collection[Source], now: float) -> None:
         """Release the heads and blocks that are not among ``sources``, and entries that have not been used lately."""
         current = set(map(id, sources))
         self._selections.discard(lambda selection: not current.issuperset(map(id, selection.sources)))
+        self._listings.discard(lambda listing: not current.issuperset(map(id, listing.sources)))
         if now - self._aged_at >= CACHE_SECONDS:
             self._aged_at = now
             self._selections.age()
+            self._listings.age()
             self._pages.age()
             self._columns.age()

@@ -4,13 +4,15 @@ There is no object per series: each takes 4 bytes per label plus about 20, and a
 """
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
+from itertools import repeat
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant._shared.promlib.model.labels import Labels
+from sextant._systems.prometheus.tsdb.core.symbols import SymbolTable
 
 type Ids = NDArray[np.uint32]
 type Refs = NDArray[np.int32]
@@ -45,18 +47,18 @@ def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) ->
 
 
 def label_sets(
-    tables: Iterable[tuple[tuple[int, ...], NDArray[np.intp], Ids]], count: int, text: Callable[[int], str]
+    tables: Iterable[tuple[tuple[int, ...], NDArray[np.intp], Ids]], count: int, symbols: SymbolTable
 ) -> list[Labels]:
     """Build the labels of ``count`` series from the symbols that ``Source.rows`` gives. They share equal pairs."""
     labels: list[Labels] = [()] * count
     for names, indexes, rows in tables:
-        pairs_by_name: list[tuple[str, dict[int, tuple[str, str]]]] = [(text(name), {}) for name in names]
+        pairs_by_name: list[tuple[str, dict[int, tuple[str, str]]]] = [(symbols.text(name), {}) for name in names]
         for first in range(0, len(rows), _ROWS_AT_ONCE):  # no single call may keep the interpreter's lock for long
             part = slice(first, first + _ROWS_AT_ONCE)
             columns = []
             for (name, pairs), values in zip(pairs_by_name, rows[part].T.tolist(), strict=True):
-                for value in set(values).difference(pairs):
-                    pairs[value] = name, text(value)
+                if new := list(set(values).difference(pairs)):
+                    pairs.update(zip(new, zip(repeat(name), symbols.texts(new)), strict=True))
                 columns.append(map(pairs.__getitem__, values))
             for index, label_set in zip(indexes[part].tolist(), zip(*columns, strict=True), strict=bool(names)):
                 labels[index] = label_set

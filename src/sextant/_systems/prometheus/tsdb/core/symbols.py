@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 _HASHER: Final = blake2b(digest_size=8)
+_TEXTS_AT_ONCE: Final = 4096
 
 
 def _digest(text: str) -> bytes:
@@ -32,9 +33,19 @@ class SymbolTable(Protocol):
 
     def text(self, number: int) -> str: ...
 
+    def texts(self, numbers: Sequence[int]) -> list[str]: ...
+
     def hashes(self) -> NDArray[np.uint64]:
         """Return the symbols' hashes by ID. The array may be longer than the table."""
         ...
+
+
+def text_set(symbols: SymbolTable, numbers: NDArray[np.uint32]) -> set[str]:
+    """Return the texts of some symbols, in steps that do not keep the interpreter's lock for long."""
+    found: set[str] = set()
+    for first in range(0, len(numbers), _TEXTS_AT_ONCE):
+        found.update(symbols.texts(numbers[first : first + _TEXTS_AT_ONCE].tolist()))
+    return found
 
 
 class Symbols:
@@ -55,6 +66,9 @@ class Symbols:
 
     def text(self, number: int) -> str:
         return self._texts[number]
+
+    def texts(self, numbers: Sequence[int]) -> list[str]:
+        return list(map(self._texts.__getitem__, numbers))
 
     def since(self, number: int) -> list[str]:
         """Return the symbols from ID ``number`` on."""

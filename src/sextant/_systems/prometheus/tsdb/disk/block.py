@@ -40,7 +40,7 @@ from sextant._systems.prometheus.tsdb.core.series_set import (
     Values,
 )
 from sextant._systems.prometheus.tsdb.core.shapes import Ids, Refs, label_sets
-from sextant._systems.prometheus.tsdb.core.symbols import hash_text
+from sextant._systems.prometheus.tsdb.core.symbols import hash_text, text_set
 from sextant._systems.prometheus.tsdb.core.tombstones import Tombstone, masked
 from sextant._systems.prometheus.tsdb.disk import pages
 from sextant._systems.prometheus.tsdb.disk.blockwriter import (
@@ -85,6 +85,11 @@ class BlockSymbols:
     def text(self, number: int) -> str:
         start = self._ends.item(number - 1) if number else 0
         return str(self._texts[start : self._ends.item(number)], "utf-8", "surrogatepass")
+
+    def texts(self, numbers: Sequence[int]) -> list[str]:
+        ids, stored = np.array(numbers, np.intp), self._texts
+        starts, ends = np.where(ids > 0, self._ends[ids - 1], 0).tolist(), self._ends[ids].tolist()
+        return [str(stored[start:end], "utf-8", "surrogatepass") for start, end in zip(starts, ends, strict=True)]
 
     def hashes(self) -> NDArray[np.uint64]:
         return self._hashes
@@ -202,7 +207,7 @@ class Block:
 
     def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
         symbol_ids = label_values(self._candidates(matchers), self._verdicts, name, matchers)
-        return set(map(self.symbols.text, symbol_ids.tolist()))
+        return text_set(self.symbols, symbol_ids)
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
         shape_of, row_of = self._series_rows
@@ -213,7 +218,7 @@ class Block:
             yield shape.name_ids, indexes, shape.values[row_of[refs[indexes]]]
 
     def labels(self, refs: Refs) -> list[Labels]:
-        return label_sets(self.rows(refs), len(refs), self.symbols.text)
+        return label_sets(self.rows(refs), len(refs), self.symbols)
 
     # samples
 

@@ -21,7 +21,7 @@ from sextant._systems.prometheus.tsdb.core.postings import (
 )
 from sextant._systems.prometheus.tsdb.core.regex_matcher import alternatives, prefix
 from sextant._systems.prometheus.tsdb.core.shapes import Ids, Refs, Shape, grown, label_sets
-from sextant._systems.prometheus.tsdb.core.symbols import Symbols
+from sextant._systems.prometheus.tsdb.core.symbols import Symbols, text_set
 
 UNKNOWN: Final = -1
 _FEW_CHANGES: Final = 128
@@ -241,7 +241,7 @@ class HeadIndex:
 
     def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
         symbol_ids = label_values(self._candidates(matchers), self._verdicts, name, matchers)
-        return set(map(self.symbols.text, symbol_ids.tolist()))
+        return text_set(self.symbols, symbol_ids)
 
     def _candidates(self, matchers: Sequence[Matcher]) -> Iterable[ShapeView]:
         metric = metric_name(matchers)
@@ -252,7 +252,7 @@ class HeadIndex:
         if all(kept):
             return cast("list[Labels]", kept)
         missing = refs[[index for index, labels in enumerate(kept) if labels is None]]
-        built = iter(label_sets(self.rows(missing), len(missing), self.symbols.text) if len(missing) else ())
+        built = iter(label_sets(self.rows(missing), len(missing), self.symbols) if len(missing) else ())
         return [next(built) if labels is None else labels for labels in kept]
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
