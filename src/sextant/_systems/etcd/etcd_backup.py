@@ -65,9 +65,13 @@ def left_by_compaction(rows: Callable[[], Iterable[Row]], revision: int) -> Iter
         if row.revision > revision:
             break
         newest[row.key] = row.id
-    for row in rows():
+    remaining = iter(rows())
+    for row in remaining:
         changed = revision_of(row.id)
-        if changed > revision or (newest.get(row.key) == row.id and (row.kind == PUT or changed == revision)):
+        if changed > revision:
+            yield row
+            yield from remaining
+        elif newest.get(row.key) == row.id and (row.kind == PUT or changed == revision):
             yield row
 
 

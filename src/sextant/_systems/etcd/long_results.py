@@ -4,7 +4,7 @@ from typing import Final
 
 from sextant._shared.foundation.concurrency.timeslices import CHEAP_ITEMS, sorted_with_checkpoints, with_checkpoints
 from sextant._systems.etcd.engine import KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget
-from sextant._systems.etcd.ranges import _SORT_KEYS, _filtered, finish, wants_all
+from sextant._systems.etcd.ranges import _SORT_KEYS, _filtered, finish, wants_all, without_values
 
 _KEYS_AT_ONCE: Final = 2000
 
@@ -30,5 +30,5 @@ def finish_with_checkpoints(request: RangeRequest, kvs: list[KeyValue], revision
     if more:
         kvs = kvs[: request.limit]
     if request.keys_only:
-        kvs = [kv._replace(value=b"") for kv in with_checkpoints(kvs, CHEAP_ITEMS)]
+        kvs = without_values(with_checkpoints(kvs, CHEAP_ITEMS))
     return RangeResponse(revision, kvs, count, more)

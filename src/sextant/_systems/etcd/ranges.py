@@ -4,9 +4,11 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
+from sextant._shared.foundation.tuples import maker
 from sextant._systems.etcd.engine import KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget
 
 TO_THE_END: Final = b"\0"
+_key_value: Final = maker(KeyValue)
 
 _SORT_KEYS: Final[dict[SortTarget, Callable[[KeyValue], Any]]] = {
     SortTarget.KEY: lambda kv: kv.key,
@@ -104,8 +106,12 @@ def finish(request: RangeRequest, kvs: list[KeyValue], count: int, revision: int
     if more:
         kvs = kvs[: request.limit]
     if request.keys_only:
-        kvs = [kv._replace(value=b"") for kv in kvs]
+        kvs = without_values(kvs)
     return RangeResponse(revision, kvs, count, more)
+
+
+def without_values(kvs: Iterable[KeyValue]) -> list[KeyValue]:
+    return [_key_value((kv[0], b"", kv[2], kv[3], kv[4], kv[5])) for kv in kvs]
 
 
 def _filtered(request: RangeRequest, kvs: list[KeyValue]) -> list[KeyValue]:

@@ -6,7 +6,10 @@ The field numbers duplicate those in ``messages``; a test compares them.
 from collections.abc import Iterator
 from typing import Final
 
+from librt.strings import BytesWriter
+
 from sextant._shared.wire.proto.codec import encode_varint, length_delimited
+from sextant._shared.wire.protobuf.writer import write_bytes, write_header, write_int
 from sextant._systems.etcd.engine import (
     DeleteRangeResponse,
     Event,
@@ -25,7 +28,6 @@ PREV_KVS_TAG: Final = _FIELD[3]
 _LARGE_BYTES: Final = 2 << 20
 _KEY_WEIGHT: Final = 512
 """Encoding a KeyValue takes about as long as sending so many bytes."""
-_USUAL: Final = b"\n%c%b\x10%b\x18%b\x20%c*%b"
 
 
 class Headers:
@@ -56,23 +58,23 @@ def kv_body(kv: KeyValue) -> bytes:
 def _around_value(kv: KeyValue) -> tuple[bytes, bytes]:
     """Return the encoded bytes before and after a KeyValue's value, so that the value is copied only once."""
     key, value, create_revision, mod_revision, version, lease = kv
-    if key and value and 0 < version < 0x80 and len(key) < 0x80 and create_revision > 0 and mod_revision > 0:
-        # nearly every one, and a range has thousands
-        created = encode_varint(create_revision)
-        changed = created if mod_revision == create_revision else encode_varint(mod_revision)
-        head = _USUAL % (len(key), key, created, changed, version, encode_varint(len(value)))
-    else:
-        parts = [b"\n", encode_varint(len(key)), key] if key else []
-        if create_revision:
-            parts += (b"\x10", encode_varint(create_revision))
-        if mod_revision:
-            parts += (b"\x18", encode_varint(mod_revision))
-        if version:
-            parts += (b"\x20", encode_varint(version))
-        if value:
-            parts += (b"*", encode_varint(len(value)))
-        head = b"".join(parts)
-    return head, b"0" + encode_varint(lease) if lease else b""
+    out = BytesWriter()
+    if key:
+        write_bytes(out, 0x0A, key)
+    if create_revision:
+        write_int(out, 0x10, create_revision)
+    if mod_revision:
+        write_int(out, 0x18, mod_revision)
+    if version:
+        write_int(out, 0x20, version)
+    if value:
+        write_header(out, 0x2A, len(value))
+    head = out.getvalue()
+    if not lease:
+        return head, b""
+    out.truncate(0)
+    write_int(out, 0x30, lease)
+    return head, out.getvalue()
 
 
 def event_field(event: Event) -> bytes:
