@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from bench._machine import CLOCK, scratch
 from bench.prometheus._servers import PEER, PROMETHEUS, find_program, serving
+from sextant._shared.promlib.columns.keys import encode_key
 from sextant._shared.promlib.model.batch import Batch
 from sextant._shared.promlib.model.labels import NAME, Labels, labels_of
 from sextant._shared.promlib.prompb import V1
@@ -24,7 +25,6 @@ from sextant._shared.wire.http.messages import TransportError
 from sextant._shared.wire.proto.codec import encode_varint, length_delimited
 from sextant._systems.prometheus.remote.compression import pack
 from sextant._systems.prometheus.remote.histograms import to_message
-from sextant._systems.prometheus.remote.write_request import encode_labels
 from sextant._tools.testkit.ports import free_port
 
 INTERVAL = 15_000
@@ -106,7 +106,7 @@ def write_requests(scrapes: Iterable[tuple[Labels, Batch]]) -> Iterator[bytes]:
     waiting: list[bytes] = []
     for _, batch in scrapes:
         if id(batch.series) not in encoded:
-            encoded[id(batch.series)] = batch.series, [encode_labels(labels) for labels in batch.series]
+            encoded[id(batch.series)] = batch.series, [encode_key(labels) for labels in batch.series]
         time = b"\x10" + encode_varint(batch.time)
         zero, prefix = length_delimited(b"\x12", time), bytes((0x12, 9 + len(time), 0x09))
         samples = [prefix + struct.pack("<d", value) + time if value else zero for value in batch.values.tolist()]

@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bench.prometheus._fleet_series import BOUNDS, CONSTANT, COUNTER, GAUGE, MINUTES, Metric, exposed
+from sextant._shared.promlib.columns.keys import encode_key
 from sextant._shared.promlib.model.batch import Batch, ExplicitTimes
 from sextant._shared.promlib.model.histogram import Histogram
 from sextant._shared.promlib.model.labels import NAME, Labels, labels_of
@@ -16,7 +17,6 @@ from sextant._shared.wire.proto.codec import encode_varint, length_delimited
 from sextant._systems.prometheus.model.samples import ABSENT, STALE, is_absent
 from sextant._systems.prometheus.remote.compression import pack
 from sextant._systems.prometheus.remote.histograms import to_message
-from sextant._systems.prometheus.remote.write_request import encode_labels
 from sextant._systems.prometheus.tsdb.core.options import MINUTE
 
 START = 1_750_003_200_000
@@ -68,7 +68,7 @@ class History:
                 to_message(histogram, int(self.times[row]), message := V1["Histogram"]())
                 encoded[0] += length_delimited(b"\x22", message.SerializeToString())
         pairs = zip(self.series, encoded, strict=True)
-        series = [length_delimited(b"\x0a", encode_labels(labels) + own) for labels, own in pairs if own]
+        series = [length_delimited(b"\x0a", encode_key(labels) + own) for labels, own in pairs if own]
         for first in range(0, len(series), 200):
             yield pack(b"".join(series[first : first + 200]))
 
