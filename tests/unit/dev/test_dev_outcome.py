@@ -204,7 +204,7 @@ def test_java_is_built_with_the_release_that_the_project_names(tmp_path):
 def test_a_newer_go_is_named(tmp_path):
     (tmp_path / "go.mod").write_text("module shop\ngo 1.16")
     (tmp_path / "main.go").write_text("package main")
-    assert generate_dockerfile(tmp_path).substitution == "the project names Go 1.16 and is built with 1.24"
+    assert generate_dockerfile(tmp_path).substitution == "the project names Go 1.16 and is built with 1.27"
 
 
 async def test_a_substituted_release_is_named_as_a_cause(tmp_path, monkeypatch):
