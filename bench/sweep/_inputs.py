@@ -3,12 +3,13 @@
 import json
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 import yaml
 
 from tests.support.docker.images import IMAGE
 
-type Manifest = dict[str, object]
+type Manifest = dict[str, Any]
 
 _SLEEPER = ["sh", "-c", "trap exit TERM; echo ready; sleep 9999 & wait"]
 

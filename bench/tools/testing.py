@@ -88,6 +88,7 @@ def workloads() -> Iterator[Result]:
         manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
         argv = (*SEXTANT_TEST, "--nodes", "30", "--", "sh", "-c", script, str(manifest))
         with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as cluster:
+            assert cluster.stdout is not None
             running = int(cluster.stdout.readline())
             peak = peak_megabytes(cluster.pid)
             seconds = cpu_of(cluster.pid)
