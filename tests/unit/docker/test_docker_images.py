@@ -2,7 +2,10 @@
 
 import base64
 import json
+import os
 import random
+import sys
+import tarfile
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,7 +15,7 @@ from sextant._shared.images.building.dockerfile import Dockerfile
 from sextant._shared.images.errors import InvalidArgumentError
 from sextant._systems.containers.docker.errors import DockerError, InvalidParameterError
 from sextant._systems.containers.docker.images import logins, names
-from sextant._systems.containers.docker.images.building.context import read_dockerfile
+from sextant._systems.containers.docker.images.building.context import read_dockerfile, unpack_context
 from sextant._systems.containers.docker.images.building.transcript import Transcript
 from sextant._systems.containers.docker.images.changes import apply_changes
 from sextant._systems.containers.docker.inventory.disk import images_used_by
@@ -88,6 +91,17 @@ def test_steps_are_numbered_through_the_stages():
         Dockerfile(Path("Dockerfile"), target="b", text="FROM a\nRUN x\nFROM a AS b\nRUN y\nFROM c")
     )
     assert transcript.reword("[2/2] STEP 2/2: RUN y") == "Step 4/4 : RUN y"
+
+
+@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="it sets owners")
+def test_a_context_is_unpacked_without_its_owners(tmp_path):
+    (tmp_path / "text").write_text("FROM scratch")
+    os.chown(tmp_path / "text", 4321, 4321)
+    with tarfile.open(tmp_path / "archive", "w") as archive:
+        archive.add(tmp_path / "text", "Dockerfile")
+    unpack_context(tmp_path / "archive", tmp_path / "context")
+    assert read_dockerfile(tmp_path / "context", "Dockerfile") == "FROM scratch"
+    assert (tmp_path / "context/Dockerfile").stat().st_uid == 0
 
 
 @pytest.mark.parametrize("name", ["../outside", "link", "."])

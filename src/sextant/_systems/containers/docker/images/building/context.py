@@ -2,8 +2,9 @@
 
 import os
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from sextant._shared.foundation.formats.tar.entries import Entry
 from sextant._shared.foundation.formats.tar.reading import TarReader
