@@ -83,8 +83,12 @@ class RequestEncoder:
         self._series = BytesWriter()
         self._scratch = BytesWriter()
         self.symbols: dict[bytes, int] = {b"": 0}
-        self._label_refs: dict[bytes, tuple[bytes, bytes]] = {}
-        """For each encoded label, its two references, and the ``metadata`` field if it is the name of a series."""
+        self._label_refs: dict[bytes, int] = {}
+        """For each encoded label, the reference of its name in the upper 32 bits, and that of its value below."""
+        self._name_ref: i64 = -1
+        """The reference of ``__name__``, once a label has had that name."""
+        self._metadata: dict[bytes, bytes] = {}
+        """The ``metadata`` field for each encoded label that names a series."""
 
     def add(
         self,
@@ -160,23 +164,25 @@ class RequestEncoder:
             end = next_field(data, at, len(data))[2]
             label = data[at:end]
             known = self._label_refs.get(label)
-            own_refs, own_metadata = self._add_label(label) if known is None else known
-            refs.write(own_refs)
-            if len(own_metadata):
-                metadata = own_metadata
+            both: i64 = self._add_label(label) if known is None else i64(known)
+            write_varint(refs, both >> 32)
+            write_varint(refs, both & 0xFFFF_FFFF)
+            if both >> 32 == self._name_ref:
+                metadata = self._metadata[label]
             at = end
         write_bytes(out, fields.LABELS, refs.getvalue())
         return metadata
 
-    def _add_label(self, label: bytes) -> tuple[bytes, bytes]:
+    def _add_label(self, label: bytes) -> i64:
         name_start, name_end, value_start, end = next_label(label, 0)
         name, value = label[name_start:name_end], label[value_start:end]
-        refs = BytesWriter()
-        write_varint(refs, self._refer(name))
-        write_varint(refs, self._refer(value))
-        known = refs.getvalue(), self._metadata_field(value) if name == b"__name__" else b""
-        self._label_refs[label] = known
-        return known
+        name_ref = i64(self._refer(name))
+        both = name_ref << 32 | i64(self._refer(value))
+        self._label_refs[label] = both
+        if name == b"__name__":
+            self._name_ref = name_ref
+            self._metadata[label] = self._metadata_field(value)
+        return both
 
     def _metadata_field(self, name: bytes) -> bytes:
         kind, help_text, unit = self.describe(name.decode())

@@ -10,11 +10,11 @@ from sextant._shared.promlib.textparse.columns import ExpositionError, Floats
 from sextant._shared.promlib.textparse.series_parser import family_name, shown
 
 _NAME: Final = rb"[a-zA-Z_:][a-zA-Z0-9_:]*+"
-_QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"'
-_BRACES: Final = rb'\{(?:[^"{}]|' + _QUOTED + rb")*+\}"
+_QUOTED: Final = rb'"(?:[^"\\]++|\\.)*+"'
+_BRACES: Final = rb'\{(?:[^"{}]++|' + _QUOTED + rb")*+\}"
 _NUL_END: Final = re.compile(rb"^[ \t]*+(?:#(?![ \t])[^\n\0]*+)?+\0", re.MULTILINE)
 """A NUL byte where Prometheus' text parser takes it for the end of the input. Elsewhere it is text, or an error."""
-_UNCLOSED: Final = rb"^[ \t]*+(?:" + _NAME + rb')?+[ \t]*+\{(?:[^"{}\\\n]|"(?:[^"\\]|\\.)*+")*+'
+_UNCLOSED: Final = rb"^[ \t]*+(?:" + _NAME + rb')?+[ \t]*+\{(?:[^"{}\\\n]++|"(?:[^"\\]++|\\.)*+")*+'
 _OPEN_QUOTE: Final = re.compile(_UNCLOSED + rb'"')
 _SERIES: Final = re.compile(_UNCLOSED + rb"\}", re.MULTILINE)
 _TEXT_TYPES: Final = frozenset({"counter", "gauge", "histogram", "summary", "untyped"})

@@ -14,7 +14,7 @@ from sextant._shared.promlib.textparse.decoding.exemplars import ExemplarLines
 from sextant._shared.promlib.textparse.numbers import number, read_numbers
 from sextant._shared.promlib.textparse.series_parser import parse_labels, shown
 
-_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+")*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
+_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]++|"(?:[^"\\]++|\\.)*+")*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
 _MARK: Final = b" # "
 _MAX_SECONDS: Final = 9e15
 """A later timestamp does not fit into 64 bits of milliseconds, and counts as missing."""

@@ -11,8 +11,8 @@ from sextant._shared.promlib.textparse.columns import ExpositionError
 type Pairs = list[tuple[str, str]]
 
 _ITEM: Final = re.compile(
-    r'[ \t]*(?:(?P<bare>[a-zA-Z_][a-zA-Z0-9_]*)|"(?P<quoted>(?:[^"\\]|\\.)*+)")[ \t]*'
-    r'(?:(?P<equal>=)[ \t]*"(?P<value>(?:[^"\\]|\\.)*+)"[ \t]*)?,?',
+    r'[ \t]*(?:(?P<bare>[a-zA-Z_][a-zA-Z0-9_]*)|"(?P<quoted>(?:[^"\\]++|\\.)*+)")[ \t]*'
+    r'(?:(?P<equal>=)[ \t]*"(?P<value>(?:[^"\\]++|\\.)*+)"[ \t]*)?,?',
     re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r'\\([\\"n])')
