@@ -47,7 +47,7 @@ def worst_of(runs: Runs) -> Highlight:
     return min(candidates, key=lambda candidate: advantage(candidate.result))
 
 
-def _tests_and_edits(runs: Runs) -> list[Highlight]:
+def tests_and_edits(runs: Runs) -> list[Highlight]:
     return [
         _highlight(runs, "testing.envtest", "testing.envtest-api-only-start", "Starting Go's envtest"),
         _highlight(runs, "dev.python", "dev.python", "From a Python edit to the new answer"),
@@ -66,6 +66,10 @@ def commands(runs: Runs) -> list[Highlight]:
         _highlight(runs, "startup.up", "startup.up", "Starting all six systems again"),
         _highlight(runs, "startup.up", "startup.up.new", "Starting all six systems for the first time"),
     ]
+
+
+def idle_memory(runs: Runs) -> Highlight:
+    return _highlight(runs, "idle.rest", "idle.memory", "The memory of all six systems, idle")
 
 
 def _servers(runs: Runs) -> list[Highlight]:
@@ -94,7 +98,7 @@ def _monitoring(runs: Runs) -> list[Highlight]:
 def plotted(runs: Runs) -> Mapping[str, Sequence[Highlight]]:
     """Return the plot's highlights by their headings."""
     return {
-        "Waiting for a command or an edit": [*_tests_and_edits(runs), *commands(runs)],
+        "Waiting for a command or an edit": [*tests_and_edits(runs), *commands(runs)],
         "Kubernetes, store, runtime and mesh": _servers(runs),
         "Metrics and telemetry, by CPU time": _monitoring(runs),
         "The worst of all benchmarks": [worst_of(runs)],

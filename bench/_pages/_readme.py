@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from bench import Result
 from bench._markdown import figure, table
-from bench._pages._highlights import Highlight, Runs, commands, result_of, worst_of
+from bench._pages._highlights import Highlight, Runs, commands, idle_memory, result_of, tests_and_edits, worst_of
 from bench._pages._words import verdict, work_of
 from bench._results import Run
 from bench.matrix import _report as matrix
@@ -26,26 +26,21 @@ def _short(value: float | None, unit: str) -> str:
 
 def reasons(runs: Runs) -> str:
     test = result_of(runs, "testing.command", "testing.nodes-1")
-    envtest = result_of(runs, "testing.envtest", "testing.envtest-api-only-start")
     python = result_of(runs, "dev.python", "dev.python")
-    go = result_of(runs, "dev.go", "dev.go")
-    idle = result_of(runs, "idle.rest", "idle.memory")
-    used = result_of(runs, "idle.churn", "idle.memory.after")
     lines = [
-        f"- **A test cluster in {_ours(test)}**, from start to stop, with a simulated node and without root.",
-        f"  Go's envtest starts in {_ours(envtest)}, against {_peers(envtest)} with kube-apiserver and etcd.",
-        f"- **A Python edit runs after {_ours(python)}** in an untraced service, against {_peers(python)} with Tilt.",
-        f"  A Go edit, which needs a build, takes {_ours(go)}, against Tilt's {_peers(go)}.",
-        f"- **All six systems idle in {_ours(idle)}**, where kube-apiserver and etcd alone take {_peers(idle)}.",
-        f"  After thousands of pods have come and gone, Sextant holds {_ours(used)}.",
+        f"- **An edit runs after {_ours(python)}** in an untraced Python service, and `dev` needs no Dockerfile.",
+        f"- **A test gets its own cluster in {_ours(test)}**, from start to stop and without root.",
+        "- **`plan` rehearses a change** on a copy of your cluster, and `why` names the cause of a failure.",
+        "- **Your tools keep working:** `kubectl`, Helm, `docker`, Compose files, Testcontainers and Grafana.",
     ]
     return "\n".join(lines)
 
 
 def headlines(runs: Runs) -> str:
     worst = worst_of(runs)
-    highlights = [*commands(runs), replace(worst, label=f"The worst of all benchmarks: {worst.label}")]
-    rows = [["You wait for", "Sextant", "Compared with", "Sextant is"], *map(_headline, highlights)]
+    worst = replace(worst, label=f"The worst of all benchmarks: {worst.label}")
+    highlights = [*tests_and_edits(runs), *commands(runs), idle_memory(runs), worst]
+    rows = [["Measure", "Sextant", "Compared with", "Sextant is"], *map(_headline, highlights)]
     return f"{table(rows)}\n\n{_measured_on(one.run for one in highlights)}"
 
 

@@ -167,13 +167,13 @@ def test_the_readme_follows_new_results():
     assert f"best command: c | 5.00 ms | Docker Compose: 10.0 ms | 2.0{TIMES} better" in headlines
     assert f"worst command: b | 900 ms | Docker Compose: 10.0 ms | 90{TIMES} worse" in headlines
     assert "The worst of all benchmarks: b |" in headlines
-    assert "takes 12 s, against Tilt's 46 s" in "\n".join(lines_of("reasons:", runs))
+    assert "Go edit to the new answer | 12 s | Tilt: 46 s" in headlines
 
 
 def test_a_highlight_that_is_no_longer_recorded_is_an_error():
     runs = published_runs() | {"dev.go": run({}, Result("renamed", 1.0, "s", "", label="Go"))}
     with pytest.raises(LookupError, match=r"dev\.go has no result 'dev\.go', only renamed"):
-        lines_of("reasons:", runs)
+        lines_of("headlines:", runs)
 
 
 def test_the_readme_describes_the_worst_row_of_each_part_in_words():
