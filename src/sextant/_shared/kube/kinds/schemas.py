@@ -165,6 +165,7 @@ def openapi_v2_definitions(roots: Iterable[str]) -> dict[str, dict[str, Any]]:
     return {name: _with_texts(name, wrap_refs=False) for name in closure(roots)}
 
 
+@lru_cache(maxsize=64)  # every group's document has the definitions of metadata
 def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
     checkpoint()
     texts = descriptions(name)
