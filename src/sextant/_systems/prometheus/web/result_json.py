@@ -2,12 +2,10 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
-from itertools import islice
 from typing import Any, Final
 
 import numpy as np
 import orjson
-from numpy.typing import NDArray
 
 from sextant._shared.foundation.formats.go.floats import format_float, format_sample
 from sextant._shared.promlib.model.histogram import Histogram
@@ -30,7 +28,6 @@ from sextant._systems.prometheus.web.responses import valid_utf8
 _OPEN_LEFT, _OPEN_RIGHT, _CLOSED = 0, 1, 3
 _SERIES_PER_CHECK: Final = 16
 _NUMBERS_AT_ONCE: Final = 1 << 15
-_POINTS_AT_ONCE: Final = 2048
 _CACHED_STEPS: Final = 2500
 _NAMES: Final = {ValueType.VECTOR: "vector", ValueType.MATRIX: "matrix", ValueType.SCALAR: "scalar"}
 
@@ -182,40 +179,20 @@ def value_texts(values: Floats) -> list[str]:
     return texts
 
 
-def _float_points(result: Result, rows: range) -> Iterator[str]:
-    """Yield each series' ``[timestamp, "value"]`` pairs, separated by commas. Short series are formatted together."""
-    openings = (_recent_openings if len(result.times) <= _CACHED_STEPS else _openings)(result.times.tobytes())
-    batch, size = [], 0
-    for columns, values in islice(result.float_samples(), len(rows)):
-        batch.append((columns, values))
-        size += len(values) + 1
-        if size >= _POINTS_AT_ONCE:
-            yield from _points(openings, batch)
-            batch, size = [], 0
-    if batch:
-        yield from _points(openings, batch)
-
-
-def _points(openings: Objects, series: list[tuple[NDArray[np.intp], Floats]]) -> Iterator[str]:
-    """Yield the pairs of each of ``series``, which are the indexes of timestamps and the values.
+def _points(openings: list[str], values: Floats) -> str:
+    """Encode samples as a JSON list of ``[timestamp, "value"]`` pairs.
 
     Each of ``openings`` is the text before a value: it closes the previous pair and holds the next timestamp.
     """
-    all_columns, all_values = zip(*series, strict=True)
-    own_openings = openings[np.concatenate(all_columns)].tolist()
-    pieces = own_openings * 2
-    if pieces:
-        pieces[::2], pieces[1::2] = own_openings, value_texts(np.concatenate(all_values))
-    start = 0
-    for values in all_values:
-        end = start + 2 * len(values)
-        yield f'{"".join(pieces[start:end])[3:]}"]' if end > start else ""
-        start = end
+    pieces = openings * 2
+    pieces[::2], pieces[1::2] = openings, value_texts(values)
+    pieces[0] = pieces[0].removeprefix('"],')
+    return f'[{"".join(pieces)}"]]'
 
 
-def _openings(times: bytes) -> Objects:
+def _openings(times: bytes) -> list[str]:
     """Return the ``openings`` of ``_points`` for the bytes of an array of timestamps."""
-    return np.array([f'"],[{seconds(time)},"' for time in np.frombuffer(times, np.int64).tolist()], object)
+    return [f'"],[{seconds(time)},"' for time in np.frombuffer(times, np.int64).tolist()]
 
 
 _recent_openings: Final = lru_cache(maxsize=8)(_openings)
@@ -225,11 +202,15 @@ _recent_openings: Final = lru_cache(maxsize=8)(_openings)
 def _matrix(result: Result, rows: range) -> Iterable[str]:
     if not rows:
         return
+    openings = (_recent_openings if len(result.times) <= _CACHED_STEPS else _openings)(result.times.tobytes())
     histograms = _histogram_points(result)
-    for row, floats in zip(rows, _float_points(result, rows), strict=True):
+    for row, (columns, values) in zip(rows, result.float_samples(), strict=False):
         parts = [f'"metric":{_metric(result, row)}']
-        if floats:
-            parts.append(f'"values":[{floats}]')
+        if len(values):
+            first, last = int(columns[0]), int(columns[-1])
+            is_gapless = last - first + 1 == len(columns)
+            own = openings[first : last + 1] if is_gapless else [openings[column] for column in columns.tolist()]
+            parts.append(f'"values":{_points(own, values)}')
         if row in result.histograms and (points := next(histograms)):
             parts.append(f'"histograms":[{points}]')
         yield f"{{{','.join(parts)}}}"

@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant._shared.promlib.model.labels import Labels
 from sextant._systems.prometheus.model.arrays import ranges, run_lengths, run_starts
-from sextant._systems.prometheus.model.sorting import label_order
+from sextant._systems.prometheus.model.sorting import sorted_series
 from sextant._systems.prometheus.promql.syntax.errors import QueryError
 from sextant._systems.prometheus.promql.values.frames import SAME_LABELS, Bools, Floats, Frame, Ints, drops_of
 from sextant._systems.prometheus.promql.values.histogram_cells import Cells, concatenated_cells, scattered_cells
@@ -108,9 +108,11 @@ class SparseFrame:
             QueryError: two series with the same labels have a sample at the same step.
 
         """
-        distinct, targets = _sorted_distinct(labels) if in_order else _distinct(labels)
+        distinct = sorted_series(labels) if in_order else list(dict.fromkeys(labels))
         if distinct == labels:
             return replace(self, labels=labels, drops_name=drops_name)
+        numbers = dict(zip(distinct, range(len(distinct)), strict=True))
+        targets = np.fromiter(map(numbers.__getitem__, labels), np.int64, len(labels))
         runs = self.runs._replace(rows=targets[self.runs.rows])
         order = np.lexsort((runs.firsts, runs.rows))
         runs = runs.take(order)
@@ -125,24 +127,6 @@ class SparseFrame:
 
 type Vector = Frame | SparseFrame
 """An instant vector at all steps of a query."""
-
-
-def _distinct(series: list[Labels]) -> tuple[list[Labels], Ints]:
-    """Return the distinct label sets, and the position of each series among them."""
-    numbers: dict[Labels, int] = {}
-    positions = [numbers.setdefault(labels, len(numbers)) for labels in series]
-    return list(numbers), np.array(positions, np.int64)
-
-
-def _sorted_distinct(series: list[Labels]) -> tuple[list[Labels], Ints]:
-    """Do the same as ``_distinct``, in the order of the labels."""
-    distinct: list[Labels] = []
-    positions = [0] * len(series)
-    for row in label_order(series):
-        if not distinct or distinct[-1] != series[row]:
-            distinct.append(series[row])
-        positions[row] = len(distinct) - 1
-    return distinct, np.array(positions, np.int64)
 
 
 def _offsets(runs: Runs) -> Ints:
