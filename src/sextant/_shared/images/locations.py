@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import unquote, urljoin, urlsplit
 
 from sextant._shared.foundation.clock import SystemClock
+from sextant._shared.foundation.secrets import mask_secrets
 from sextant._shared.images.artifacts import fetch_artifact
 from sextant._shared.images.errors import ImageError
 from sextant._shared.images.policy.model import load_policies
@@ -14,6 +15,7 @@ from sextant._shared.images.remote.access import Access, user_credentials
 from sextant._shared.images.remote.hosts import RegistryHost
 from sextant._shared.images.remote.http import RegistryHttp
 from sextant._shared.wire.egress import EgressPolicy
+from sextant._shared.wire.http.basic_auth import extract_login
 from sextant._shared.wire.http.messages import TransportError
 
 MAX_REDIRECTS = 10
@@ -55,7 +57,7 @@ async def fetch_file(
             path = Path(unquote(urlsplit(location).path) if scheme else location)
             return await asyncio.to_thread(_read, await egress.check_file(path) if egress else path, max_bytes)
     except (OSError, TransportError, ValueError) as error:
-        raise ImageError(f"cannot read {location}: {error}") from error
+        raise ImageError(f"cannot read {mask_secrets(location)}: {error}") from error
     raise ImageError(f"{location}: unknown scheme {scheme!r} (valid values: file, http, https, oci, registry)")
 
 
@@ -71,18 +73,20 @@ async def _download(location: str, max_bytes: int, egress: EgressPolicy | None) 
         async for piece in pieces:
             data += piece
             if len(data) > max_bytes:
-                raise ImageError(f"{location} has more than {max_bytes} bytes")
+                raise ImageError(f"{extract_login(location)[0]} has more than {max_bytes} bytes")
     return bytes(data)
 
 
 async def stream_url(location: str, egress: EgressPolicy | None = None) -> AsyncGenerator[bytes]:
-    """Yield the body of an HTTP or HTTPS URL, after its redirects."""
+    """Yield the body of an HTTP or HTTPS URL, after its redirects. Its login goes only to its own server."""
+    location, login = extract_login(location)
     async with AsyncExitStack() as stack:
         http = RegistryHttp(RegistryHost(urlsplit(location).netloc), SystemClock(), silence=30, egress=egress)
         stack.push_async_callback(http.close)
         url = location
         for _ in range(MAX_REDIRECTS):
-            reply = await http.send("GET", url, [])
+            is_own_server = urlsplit(url)[:2] == urlsplit(location)[:2]
+            reply = await http.send("GET", url, [("authorization", login)] if login and is_own_server else [])
             stack.push_async_callback(reply.close)
             if reply.status not in (301, 302, 303, 307, 308):
                 break
