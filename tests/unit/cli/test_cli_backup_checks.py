@@ -7,6 +7,7 @@ import random
 import tarfile
 import tracemalloc
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -98,6 +99,22 @@ def test_directories_and_links_keep_their_times(layout, archive, copy):
     backups.save(layout, archive)
     backups.restore(copy, archive)
     assert [(copy.root / name).lstat().st_mtime for name in names] == [12345, 12345]
+
+
+def test_a_hard_link_becomes_a_copy_on_a_file_system_without_links(layout, archive, copy, monkeypatch):
+    (layout.root / TABLE).chmod(0o640)
+    (layout.root / TABLE).with_name("other").hardlink_to(layout.root / TABLE)
+    backups.save(layout, archive)
+    monkeypatch.setattr(os, "link", Mock(side_effect=OSError(errno.EOPNOTSUPP, "no links")))
+    backups.restore(copy, archive)
+    files = (copy.root / TABLE).parent.iterdir()
+    assert [(file.read_text(), file.stat().st_mode & 0o777) for file in files] == [("rows", 0o640)] * 2
+
+
+def test_a_blob_is_checked_however_its_folder_is_spelt(layout, archive, copy):
+    append(write_earlier_archive(layout.root, archive), "runtime/content//blobs/./sha256/00", b"other")
+    with pytest.raises(backups.BackupError, match="does not have the digest"):
+        backups.restore(copy, archive)
 
 
 def test_an_owner_that_cannot_be_set_is_named_and_the_file_stays_private(layout, archive, copy, monkeypatch, capsys):

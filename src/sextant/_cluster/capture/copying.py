@@ -17,7 +17,7 @@ SPARE_BYTES = 32 << 20
 """The free space that a copy leaves, so that the cluster's store can go on writing."""
 _FICLONE = 0x40049409
 _NO_REFLINK = frozenset({errno.EXDEV, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL, errno.ENOSYS, errno.EPERM})
-_NO_LINK = frozenset({errno.EXDEV, errno.EOPNOTSUPP, errno.EPERM, errno.EMLINK})
+NO_LINK = frozenset({errno.EXDEV, errno.EOPNOTSUPP, errno.EPERM, errno.EMLINK})
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _PIECE_BYTES = 1 << 16
 _BLOBS = ["blobs", "sha256"]
@@ -136,7 +136,7 @@ class _Copier:
         try:
             os.link(name, new_name, src_dir_fd=self._source, dst_dir_fd=self._target, follow_symlinks=False)
         except OSError as error:
-            if error.errno not in _NO_LINK:
+            if error.errno not in NO_LINK:
                 raise
             return False
         return True

@@ -4,12 +4,16 @@ import contextlib
 import hashlib
 import itertools
 import os
+import shutil
 import stat
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from sextant._cluster.capture import xattrs
 from sextant._cluster.capture.boundary import Boundary
+from sextant._cluster.capture.copying import NO_LINK
 from sextant._cluster.capture.errors import BackupError
 from sextant._cluster.capture.members import FILE_TYPES
 from sextant._cluster.capture.reading import Archive
@@ -62,6 +66,7 @@ class _Extraction:
     def _fill(self, folder: str, members: Iterable[Member], source: ByteSource) -> None:
         with contextlib.ExitStack() as stack:
             parent = None
+            has_blobs = Path(folder) == Path(IMAGE_BLOBS)
             for member in members:
                 self._boundary.require_plain(member.entry)
                 if parent is None:
@@ -73,7 +78,7 @@ class _Extraction:
                 except OSError as error:
                     error.filename, error.filename2 = str(self._root / member.entry.name), None
                     raise
-                if folder == IMAGE_BLOBS:
+                if has_blobs:
                     self._require_digest(member.entry)
 
     def _place(self, member: Member, parent: int, source: ByteSource) -> None:
@@ -95,8 +100,8 @@ class _Extraction:
                 os.close(file)
         elif entry.kind == DIRECTORY:
             os.mkdir(base, 0o700, dir_fd=parent)
-        elif entry.kind == HARDLINK:  # the file's first name has set the attributes
-            os.link(self._boundary.resolve_link(entry), base, dst_dir_fd=parent, follow_symlinks=False)
+        elif entry.kind == HARDLINK:
+            self._link(self._boundary.resolve_link(entry), parent, base, entry)
         elif entry.kind in FILE_TYPES:
             if entry.kind == SYMLINK:
                 os.symlink(entry.link, base, dir_fd=parent)
@@ -105,6 +110,18 @@ class _Extraction:
             self._set_attributes(f"/proc/self/fd/{parent}/{base}", entry)
         else:
             raise BackupError(f"{self._archive.path}: {entry.name!r} has the unknown type {entry.kind!r}")
+
+    def _link(self, first: Path, parent: int, base: str, entry: Entry) -> None:
+        """Give a file another name. Where the file system cannot, make a copy."""
+        try:
+            os.link(first, base, dst_dir_fd=parent, follow_symlinks=False)
+        except OSError as error:
+            if error.errno not in NO_LINK or not stat.S_ISREG(first.lstat().st_mode):
+                raise
+            with first.open("rb") as data, os.fdopen(os.open(base, _NEW_FILE, 0o600, dir_fd=parent), "wb") as copy:
+                shutil.copyfileobj(data, copy)
+                copy.flush()
+                self._set_attributes(copy.fileno(), replace(entry, kind=REGULAR))
 
     def _make_way(self, member: Member, parent: int, base: str) -> bool:
         """Delete what has a member's name, and return True. For a directory that may stay, return False."""

@@ -298,6 +298,6 @@ def open_ledger(scratch: Path, floor: int, tar: IndexedTar | None) -> Iterator[L
     try:
         with contextlib.closing(Ledger(scratch, floor, tar)) as ledger:
             yield ledger
-    except sqlite3.OperationalError as error:
+    except (sqlite3.OperationalError, sqlite3.DataError) as error:
         code = errno.ENOSPC if error.sqlite_errorcode == sqlite3.SQLITE_FULL else errno.EIO
         raise OSError(code, str(error), str(scratch)) from error
