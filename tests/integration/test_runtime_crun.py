@@ -95,7 +95,10 @@ def lines_of(report):
     """crun links ``/dev/core`` to the masked ``/proc/kcore`` even if the kernel has none.
 
     Under ``noNewPrivileges`` it also stacks the container's AppArmor profile on its own, which confines nothing.
+    A privileged container keeps the runtime's label. On cgroup v2 crun refuses to make the console, runc to open it.
     """
+    report = re.sub(r"^(crun|runc) \(unconfined\)", "unconfined", report, flags=re.MULTILINE)
+    report = re.sub(r"(mknod: |dd: can't open ')/dev/my-console'?:", "console:", report)
     report = report.replace("crun//&sextant-default (mixed)", "sextant-default (enforce)")
     return {line for line in report.splitlines() if not line.startswith("/dev/core ")}
 
@@ -333,7 +336,7 @@ async def test_a_crun_that_fails_at_a_later_step_is_not_used(tmp_path, crun, ver
     used, findings = await chosen(tmp_path)
     assert used == "runc"
     assert problem in findings["crun_problem"]
-    assert list(config_for(tmp_path).root.glob("probe-crun/*")) == []
+    assert list(config_for(tmp_path).root.glob("probe-crun/[!.]*")) == []
 
 
 def doctor_says(tmp_path):

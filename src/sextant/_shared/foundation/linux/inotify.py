@@ -24,9 +24,12 @@ class Watcher:
     """Collects the paths that events name. ``add`` may be called from another thread than the rest."""
 
     def __init__(self) -> None:
-        self._libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
-        start = getattr(self._libc, "inotify_init1", None)
-        self.descriptor: int = start(os.O_NONBLOCK | os.O_CLOEXEC) if start else -1
+        self._libc: ctypes.CDLL | None = None
+        self.descriptor = -1
+        if sys.platform == "linux":
+            self._libc = ctypes.CDLL(None, use_errno=True)
+            if start := getattr(self._libc, "inotify_init1", None):
+                self.descriptor = start(os.O_NONBLOCK | os.O_CLOEXEC)
         self.sees_all = self.descriptor >= 0
         """Whether each folder has got a watch, and lies on a file system that reports all changes."""
         self._folders: dict[int, frozenset[Path]] = {}

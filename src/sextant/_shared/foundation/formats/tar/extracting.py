@@ -13,9 +13,9 @@ def write_data(file: int, entry: Entry, parts: Callable[[int], Iterator[memoryvi
         extents = entry.sparse
         os.ftruncate(file, entry.real_size)
     for start, length in extents:
-        offset = start
+        if start:
+            os.lseek(file, start, os.SEEK_SET)
         for part in parts(length):
             written = 0
             while written < len(part):
-                written += os.pwrite(file, part[written:], offset + written)
-            offset += written
+                written += os.write(file, part[written:])

@@ -9,17 +9,21 @@ import orjson
 from sextant._shared.foundation.formats.go.quoting import quote
 
 _ERRNO: Final = r": (?P<cause>[A-Z][^:`]*)"
-_NOT_STARTED: Final = re.compile(
-    r"(?:executable file `.*` not found.*?|open executable|cannot (?:find|open) `.*`.*?|the path `.*` is not .*?)"
-    rf"(?:{_ERRNO})?"
+_NOT_STARTED: Final = (
+    r"executable file `.*` not found.*?",
+    r"open executable",
+    r"cannot (?:find|open) `.*`.*?",
+    r"the path `.*` (?:exists but it )?is not .*?",
 )
 _NOT_MOUNTED: Final = re.compile(rf"mount `(?P<source>.*)` to `/?(?P<path>.*)`{_ERRNO}")
-_NO_MOUNT_POINT: Final = re.compile(rf"(?:mkdir|open|create file|creating) `/?(?P<path>.*)`{_ERRNO}")
+_NO_MOUNT_POINT: Final = re.compile(rf"(?:mkdir|open|create file|create directory|creating) `/?(?P<path>.*)`{_ERRNO}")
 
 
 def in_words_of_runc(message: str, directory: Path) -> str:
     """Translate one of crun's messages, and return any other as it is. ``directory`` holds the process's spec."""
-    if (found := _NOT_STARTED.fullmatch(message)) and (program := _program(directory)):
+    program = _program(directory)
+    not_started = "|".join([*_NOT_STARTED, f"open `{re.escape(program)}`"])
+    if program and (found := re.fullmatch(rf"(?:{not_started})(?:{_ERRNO})?", message)):
         return f"unable to start container process: exec: {quote(program)}: {_cause(program, found['cause'])}"
     if found := _NOT_MOUNTED.fullmatch(message):
         place = quote(f"/{found['path']}")
