@@ -1,25 +1,29 @@
-"""The quick way for plain IPv4 addresses gives the same as the general one."""
+"""The checks of addresses accept the IPv4 addresses and networks that ``ipaddress`` does."""
 
+import ipaddress
 import random
-import re
+
+import pytest
 
 from sextant._shared.kube.apimachinery.field import Path
-from sextant._shared.kube.kinds.strategies import addresses, checks
+from sextant._shared.kube.kinds.strategies import addresses
 
 OCTETS = ["0", "0", "0", "1", "00", "09", "127", "128", "169", "224", "254", "255", "256", "٣", "", "1\n"]
 
 
-def verdicts(texts):
-    functions = (addresses.check_ip, addresses.check_cidr, addresses.ip_warnings, checks.endpoint_ip)
-    return [function(text, Path("a")) for text in texts for function in functions]
+def is_canonical(parse, text):
+    try:
+        return str(parse(text)) == text
+    except ValueError:
+        return False
 
 
-def test_any_dotted_text(monkeypatch):
+@pytest.mark.parametrize(
+    ("check", "parse"), [(addresses.check_ip, ipaddress.ip_address), (addresses.check_cidr, ipaddress.ip_network)]
+)
+def test_any_dotted_text(check, parse):
     rng = random.Random(0)
     suffixes = ["", "", "", "/0", "/1", "/8", "/08", "/24", "/31", "/32", "/33"]
     texts = [".".join(rng.choices(OCTETS, k=4)) + rng.choice(suffixes) for _ in range(1500)]
-    quick = verdicts(texts)
-    for name in ("_PLAIN_IPV4", "_PLAIN_IPV4_CIDR"):
-        monkeypatch.setattr(addresses, name, re.compile("never"))
-    assert quick == verdicts(texts)
-    assert [] in quick[1::4]
+    accepted = [text for text in texts if not check(text, Path("a"))]
+    assert accepted == [text for text in texts if is_canonical(parse, text)] != []

@@ -115,6 +115,7 @@ class NoObjects:
 
 async def test_a_node_without_a_pod_network_says_so_and_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
+    monkeypatch.setattr("sextant._shared.foundation.programs._SYSTEM_DIRECTORIES", ())
     config = NodeNetworkConfig(bridge="no-such-bridge", gateway="127.0.0.1", api_port=0)
     network = NodeNetwork(config, NoObjects(), NoObjects(), "n")  # type: ignore[arg-type]
     assert network.problem is None
@@ -180,8 +181,7 @@ async def test_an_older_status_is_not_written_after_a_newer_one() -> None:
     assert written == [("a", "Running"), ("b", "Failed")]
 
 
-def test_no_pod_starts_without_its_limit_on_processes(monkeypatch):
-    monkeypatch.setattr("sextant._systems.kubernetes.node.lifecycle.cgroup.is_in_user_namespace", lambda: False)
+def test_no_pod_starts_without_its_limit_on_processes():
     tree = Mock(set_limits=Mock(side_effect=OSError("rejected")))
     pod = {"metadata": {"uid": "u"}, "spec": {"containers": []}}
     PodCgroups(tree).make(pod)

@@ -36,13 +36,23 @@ def fit(host_config: JSONObject, daemon: Daemon) -> list[str]:
         host_config["CgroupnsMode"] = "private" if clamps.cgroup_version == 2 else "host"
     warnings = []
     controllers = cgroup_controllers(daemon)
+    lacking = {}
     for controller, unset in _LIMITS_BY_CONTROLLER.items():
         for key in () if controller in controllers else unset:
             if host_config[key]:
-                warnings.append(f"{key} discarded: containers have no {controller} cgroup controller on this node.")
+                lacking[key] = controller
             host_config[key] = [] if isinstance(host_config[key], list) else unset[key]
+    if lacking and clamps.is_rootless:
+        limits = " and ".join(dict.fromkeys(lacking.values()))
+        warnings.append(
+            f"its {limits} limits are discarded, as this node has no cgroups for them: see 'sextant doctor'"
+        )
+    else:
+        cause = "containers have no {} cgroup controller on this node."
+        warnings += [f"{key} discarded: {cause.format(controller)}" for key, controller in lacking.items()]
     if host_config["MemorySwap"] > 0 and not (clamps.has_swap_limit and "memory" in controllers):
-        warnings.append("MemorySwap discarded: this node cannot limit swap.")
+        if "Memory" not in lacking:  # else the limit of swap has only followed from that one
+            warnings.append("MemorySwap discarded: this node cannot limit swap.")
         host_config["MemorySwap"] = -1
     return [*warnings, *_lowered_ulimits(host_config)]
 
