@@ -124,6 +124,9 @@ def test_what_ci_has_passed_or_no_change_touches_does_not_run(record, tmp_path, 
     (tmp_path / "sextant/ci-passed/abc1234ff").touch()
     assert main(["--again=quick", "--again=long"], scripts) == 0
     assert started(capsys) == ["long"]
+    changed.append("src/sextant/_systems/kubernetes/node/net/network.py")
+    assert main([], scripts) == 0
+    assert started(capsys) == ["vm-ufw"]
 
 
 def test_the_subjects_of_steps_exist():

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from sextant import __version__
 from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since, package_of
-from tests.support.release_exemptions import exemption
+from tests.support.release_exemptions import SUBJECTS, exemption
 from tests.support.resuming import Results
 from tests.vm.layers import HOST_ARCHITECTURE, PYTHON
 from tests.vm.profiles import ALL_PROFILES, Profile
@@ -224,7 +224,8 @@ def summary(all_steps: list[Step]) -> str:
 
 def run_pending(selected: Iterable[Step]) -> None:
     for step in selected:
-        if not step.has_passed():
+        may_be_needed_now = step.name in SUBJECTS and step.outcome().startswith("not needed")
+        if may_be_needed_now or not step.has_passed():
             step.run(clean_commit())
 
 

@@ -33,7 +33,7 @@ async def object_warnings(layout: Layout, settings: ClusterSettings) -> list[str
     try:
         lines = await _checked("the volumes", _unused_volumes(layout, client)) if settings.node else []
         if any(system.name == "mesh" for system in chosen(settings)):
-            lines += await _checked("the Ingresses", _closed_ingresses(client))
+            lines += await _checked("the Ingresses", closed_ingresses(client))
             lines += await _checked("the MeshConfig", _unapplied_mesh_config(client))
         return lines
     finally:
@@ -64,9 +64,10 @@ async def _unused_volumes(layout: Layout, client: RestClient) -> list[str]:
     ]
 
 
-async def _closed_ingresses(client: RestClient) -> list[str]:
+async def closed_ingresses(client: RestClient, verb: str = "answers") -> list[str]:
+    """Return a sentence for each Ingress with a restriction that the gateway cannot enforce."""
     return [
-        f"{ingress.origin} answers 503 until you remove a restriction: {'; '.join(reasons)}"
+        f"{ingress.origin} {verb} 503 until you remove a restriction: {'; '.join(reasons)}"
         for ingress, reasons in await unenforced_restrictions(client)
         if reasons
     ]

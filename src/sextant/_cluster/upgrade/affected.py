@@ -14,12 +14,11 @@ from sextant._cluster.bundled.parts import CLUSTER_DNS
 from sextant._cluster.layout import Layout
 from sextant._cluster.settings import ClusterSettings, load_settings
 from sextant._cluster.supervision import deferred_check
-from sextant._cluster.supervision.object_warnings import MESH_CONFIG, mesh_config_refusal
+from sextant._cluster.supervision.object_warnings import MESH_CONFIG, closed_ingresses, mesh_config_refusal
 from sextant._cluster.systems import chosen
 from sextant._cluster.upgrade.changed_workloads import open_volumes, unenforced_limits, unfiltered_services
 from sextant._cluster.upgrade.lost_exemptions import lost_destinations, lost_ports
 from sextant._cluster.upgrade.stopped_traffic import (
-    closed_ingresses,
     policies_without_dns,
     routes_with_fewer_retries,
     unserved_ingresses,
@@ -93,7 +92,8 @@ def _checks(layout: Layout, settings: ClusterSettings) -> dict[str, Check]:
         checks["memory limits"] = partial(unenforced_limits, layout=layout)
     if any(system.name == "mesh" for system in chosen(settings)):
         checks |= {_MESH_SUBJECT: _refused_mesh_config, "hosts and their TLS Secrets": unserved_ingresses}
-        checks |= {"Ingresses' annotations": closed_ingresses, "HTTPRoutes": routes_with_fewer_retries}
+        checks["Ingresses' annotations"] = partial(closed_ingresses, verb="will answer")
+        checks["HTTPRoutes"] = routes_with_fewer_retries
     if CLUSTER_DNS not in settings.disabled:
         checks["NetworkPolicies"] = policies_without_dns
     return checks

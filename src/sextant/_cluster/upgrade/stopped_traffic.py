@@ -4,7 +4,7 @@ import re
 
 import orjson
 
-from sextant._cluster.supervision.object_warnings import ingress_world, unenforced_restrictions
+from sextant._cluster.supervision.object_warnings import ingress_world
 from sextant._shared.foundation.formats.jsonio import JSONObject
 from sextant._shared.kube.apimachinery import meta
 from sextant._shared.kube.apimachinery.labels import selector_from_label_selector
@@ -59,15 +59,6 @@ async def unserved_ingresses(client: RestClient) -> list[str]:
         for ingress in ingresses
         for notice in notices(world, ingress, client.clock.now())
         if notice.reason in _REMEDIES
-    ]
-
-
-async def closed_ingresses(client: RestClient) -> list[str]:
-    """Return a sentence for each Ingress with a restriction that the gateway cannot enforce."""
-    return [
-        f"{ingress.origin} will answer 503 until you remove a restriction: {'; '.join(reasons)}"
-        for ingress, reasons in await unenforced_restrictions(client)
-        if reasons
     ]
 
 
